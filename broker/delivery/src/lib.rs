@@ -70,6 +70,7 @@
 //! | `account` | Which messages have ended, and how |
 //! | `takeover` | Jobs and results from elsewhere, and the wait for them |
 //! | `upkeep` | When the record is scanned, written and evicted |
+//! | `dispatch` | The steps from a free slot to a call |
 //! | `report` | What the broker and its operators are told |
 //! | `redrive` | Messages that are sent again by command |
 //! | `choose` | The next call and the next read |
@@ -84,6 +85,7 @@ mod account;
 mod call;
 mod choose;
 mod chunk;
+mod dispatch;
 mod ending;
 mod endpoints;
 mod epoch;

@@ -11,16 +11,15 @@ use tokio::time::Instant;
 
 use crate::account::Account;
 use crate::call::{CallId, Capacity, Reply, Request};
-use crate::choose::{self, CallLimits, Occurrences, Plan, Policy, Room, Selector, Step};
+use crate::choose::{self, Occurrences, Policy, Room, Step};
 use crate::chunk::Position;
+use crate::dispatch::{self, Dispatch};
 use crate::ending::{Ending, How, IdRanges, Loss};
 use crate::endpoints::KnownEndpoints;
 use crate::event::{Action, Demand, Event, Losses, Need, Start};
 use crate::fail::{self, Poison, Replies, RetryState, poison, single};
 use crate::ids::ordinal;
-use crate::lanes::{
-    Bodies, Calls, Cause, Class, Classes, LaneId, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys,
-};
+use crate::lanes::{Bodies, Calls, Cause, Class, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys};
 use crate::phase::{Change, Phase};
 use crate::read::{Cursor, Floor, Intake, ReloadDepth, Restored, overflow, regroup, reload, replay};
 use crate::record::{self, Damaged, Extent, Head, Loader, Query, Record, Recorder, Token};
@@ -280,7 +279,8 @@ impl Delivery {
     pub fn poll(&mut self, demand: Demand<'_>, now: Instant) -> Option<Action> {
         self.advance(now);
         match demand {
-            Demand::Look { capacity, can_read } => self.look(capacity, can_read),
+            Demand::Look { .. } if !self.can_bid() => None,
+            Demand::Look { capacity, can_read } => self.dispatch(capacity, can_read).look().map(|step| self.after(step)),
             Demand::Call { capacity, can_read, recipient } => self.next_call(capacity, can_read, recipient),
             Demand::Claim { can_read } => self.continue_claim(can_read),
             Demand::Recovery => self.hold.next_step(now).map(Action::Recover),
@@ -361,22 +361,7 @@ impl Delivery {
 
     /// What it could send, for the subscriber's [`Shares`](crate::Shares). Only key ordering has those.
     pub fn bid(&self, can_read: bool) -> Option<Bid> {
-        if self.policy.ordering != Ordering::Key || !self.can_call() || self.is_held() {
-            return None;
-        }
-        let mut bid = Bid::default();
-        for offer in choose::offers(&self.lanes, &self.retry, false) {
-            if offer.share.task.is_none() && self.lanes.is_sorted_by_task() {
-                bid.is_incomplete = true;
-            } else {
-                bid.offers.push(offer);
-            }
-        }
-        // A long backlog is read in the background.
-        let is_read_due = can_read && self.phase.reads() && (bid.offers.is_empty() || !self.cursor.has_unread());
-        bid.is_incomplete |= is_read_due && self.room().wanted_by_key(!bid.offers.is_empty()) > 0;
-        bid.offers.extend(self.redrives.iter().flat_map(|redrives| redrives.bids()));
-        Some(bid)
+        self.can_bid().then(|| dispatch::bid(self.room(), &self.retry, self.redrives.as_deref(), can_read && self.phase.reads()))
     }
 
     /// When the next wait ends, after which an [`Event::Tick`] may bring new needs.
@@ -575,78 +560,47 @@ impl Delivery {
 
     // Calls and reads.
 
-    fn look(&mut self, capacity: Capacity, can_read: bool) -> Option<Action> {
-        if self.policy.ordering != Ordering::Key || !self.can_call() || self.is_held() {
-            return None;
-        }
-        self.call_bytes = capacity.bytes;
-        self.is_served = true;
-        if can_read
-            && self.phase.reads()
-            && let wanted @ 1.. = self.room().wanted_by_key(choose::is_ready(&self.lanes, &self.retry))
-        {
-            return Some(Action::Read(wanted));
-        }
-        let open = self.retry.open_classes(self.lanes.rules().now);
-        let detachable = self.room().detachable(capacity.connections);
-        let id = choose::label_ready(&mut self.lanes, &mut self.bodies, open, detachable)?;
-        self.reload(id, open, capacity)
+    fn can_bid(&self) -> bool {
+        self.policy.ordering == Ordering::Key && self.can_call() && !self.is_held()
     }
 
-    /// Asks for the bodies of a lane, and of the nearby lanes in `company`.
-    fn reload(&mut self, id: LaneId, company: Classes, capacity: Capacity) -> Option<Action> {
-        let lane = self.lanes.get(id)?;
-        let takes_turns = self.policy.ordering == Ordering::Key && !self.room().is_fast();
-        let turn = capacity.brief_messages.min(capacity.messages);
-        let depth = self.reload_depth.next(&self.lanes, takes_turns.then_some(turn));
-        // Further bodies would be dropped again while their lanes wait.
-        let is_single = lane.is_isolated() || (lane.key.is_some() && self.pacer.as_deref().is_some_and(Pacer::is_slow));
-        let ids = reload::range(&self.lanes, (id, lane), company, if is_single { 1 } else { depth });
-        Some(Action::Reload(ids, capacity.bytes))
+    fn dispatch(&mut self, capacity: Capacity, can_read: bool) -> Dispatch<'_> {
+        self.call_bytes = capacity.bytes;
+        self.is_served = true;
+        Dispatch {
+            span: self.room().span,
+            lanes: &mut self.lanes,
+            bodies: &mut self.bodies,
+            calls: &mut self.calls,
+            retry: &mut self.retry,
+            redrives: self.redrives.as_deref_mut(),
+            occurrences: &mut self.occurrences,
+            reload_depth: &mut self.reload_depth,
+            policy: &self.policy,
+            record: self.recorder.record(),
+            cursor: &self.cursor,
+            pacer: self.pacer.as_deref(),
+            allowance: self.allowance,
+            capacity,
+            can_read: can_read && self.phase.reads(),
+        }
     }
 
     fn next_call(&mut self, capacity: Capacity, can_read: bool, recipient: Recipient<'_>) -> Option<Action> {
         if !self.hold.admit_call(self.lanes.rules().now) || self.has_claim() || !self.can_call() {
             return None;
         }
-        self.call_bytes = capacity.bytes;
         if let Some(grant) = recipient.grant {
             self.cursor.set_busy_partitions(grant.partitions);
         }
-        let is_fast = self.room().is_fast();
-        let selector = Selector { lanes: &self.lanes, retry: &self.retry, record: self.recorder.record() };
-        let newest = if capacity.prefers_newest { selector.newest_leader() } else { None };
-        let due = newest.or_else(|| selector.next_leader(recipient, &self.calls));
-        let leader = due.filter(|_| is_fast).and_then(|due| selector.shortcut(due, &self.bodies, recipient.tasks)).or(due);
-        let wanted = if can_read && self.phase.reads() { self.room().wanted(leader, capacity, self.bodies.bytes()) } else { 0 };
-        let detachable = self.room().detachable(capacity.connections);
-        let limits =
-            CallLimits { capacity, window: self.policy.window, detachable, is_fast, pacer: self.pacer.as_deref(), recipient };
-        // Without shares, redriven and ordinary messages take turns.
-        let is_redrive_due = recipient.grant.map_or(!self.calls.was_last_redelivery(), |grant| grant.share.is_redrive);
-        if let Some(redrives) = &mut self.redrives
-            && (is_redrive_due || (leader.is_none() && wanted == 0))
-            && let Some(step) = redrives.next_step(&mut self.calls, limits)
-        {
-            return Some(self.after(step));
-        }
-        if wanted > 0 {
-            return Some(Action::Read(wanted));
-        }
-        let leader = leader?;
-        if !self.bodies.has(leader.lane.first()) {
-            return self.reload(leader.id, leader.company, capacity);
-        }
-        let may_be_missed = recipient.wall_ms.is_some() && !self.room().is_last_of_subject(leader.lane, can_read);
-        let occurrences = may_be_missed.then_some(&mut self.occurrences);
-        let plan = Plan::new(self.calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits, occurrences)?;
-        let step = plan.carry_out(&mut self.lanes, &mut self.bodies, &mut self.retry, &mut self.calls)?;
-        Some(self.after(step))
+        self.dispatch(capacity, can_read).next_call(recipient).map(|step| self.after(step))
     }
 
     fn after(&mut self, step: Step) -> Action {
         let action = match step {
             Step::Send(request) => return self.send(request),
+            Step::Read(messages) => return Action::Read(messages),
+            Step::Reload(ids) => return Action::Reload(ids, self.call_bytes),
             Step::Search(from) => Action::Search(from),
             Step::Again => Action::Again,
         };

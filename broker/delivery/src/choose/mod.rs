@@ -17,5 +17,5 @@ pub use missed::Occurrences;
 pub use policy::Policy;
 pub use ready::{is_ready, offers, ready_topics, throttled_until};
 pub use room::Room;
-pub use selector::Selector;
+pub use selector::{Leader, Selector};
 pub use step::{Plan, Step};

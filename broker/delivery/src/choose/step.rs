@@ -1,5 +1,7 @@
 //! What becomes of the lane that the selector has chosen: it leads a call, waits for its topic, or loses a stale job.
 
+use std::ops::RangeInclusive;
+
 use hqueue_protocol::id::MessageId;
 
 use super::gather::{CallLimits, gather};
@@ -24,12 +26,14 @@ pub enum Plan {
     Search(Ordinal),
 }
 
-/// A decision that was carried out. The actions with the same names describe them.
+/// What a free slot has led to. The actions with the same names describe them.
 #[derive(Debug)]
 pub enum Step {
     Send(Request),
     Again,
     Search(MessageId),
+    Read(u32),
+    Reload(RangeInclusive<MessageId>),
 }
 
 impl Plan {

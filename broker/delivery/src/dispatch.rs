@@ -1,0 +1,114 @@
+//! Turns a free slot into the next call, or into the read that has to come before it.
+
+use hqueue_metadata::Ordering;
+
+use crate::call::Capacity;
+use crate::choose::{self, CallLimits, Leader, Occurrences, Plan, Policy, Room, Selector, Step};
+use crate::fail::RetryState;
+use crate::lanes::{Bodies, Calls, Classes, LaneId, Lanes, Pacer};
+use crate::read::{Cursor, ReloadDepth, reload};
+use crate::record::Record;
+use crate::redrive::Redrives;
+use crate::shares::Bid;
+use crate::tasks::Recipient;
+
+/// The parts of the state machine that a call is made from.
+#[derive(Debug)]
+pub struct Dispatch<'a> {
+    pub lanes: &'a mut Lanes,
+    pub bodies: &'a mut Bodies,
+    pub calls: &'a mut Calls,
+    pub retry: &'a mut RetryState,
+    pub redrives: Option<&'a mut Redrives>,
+    pub occurrences: &'a mut Occurrences,
+    pub reload_depth: &'a mut ReloadDepth,
+    pub policy: &'a Policy,
+    pub record: Option<&'a Record>,
+    pub cursor: &'a Cursor,
+    pub pacer: Option<&'a Pacer>,
+    pub allowance: usize,
+    pub span: u64,
+    pub capacity: Capacity,
+    /// The partition may have unread messages, and the phase allows reading them.
+    pub can_read: bool,
+}
+
+/// What a partition could send.
+pub fn bid(room: Room<'_>, retry: &RetryState, redrives: Option<&Redrives>, can_read: bool) -> Bid {
+    let mut bid = Bid::default();
+    for offer in choose::offers(room.lanes, retry, false) {
+        if offer.share.task.is_none() && room.lanes.is_sorted_by_task() {
+            bid.is_incomplete = true;
+        } else {
+            bid.offers.push(offer);
+        }
+    }
+    let can_send = !bid.offers.is_empty();
+    let is_read_in_background = can_send && room.cursor.has_unread();
+    bid.is_incomplete |= can_read && !is_read_in_background && room.wanted_by_key(can_send) > 0;
+    bid.offers.extend(redrives.into_iter().flat_map(Redrives::bids));
+    bid
+}
+
+impl Dispatch<'_> {
+    /// The next step toward a complete [`bid`].
+    pub fn look(self) -> Option<Step> {
+        let wanted = if self.can_read { self.room().wanted_by_key(choose::is_ready(self.lanes, self.retry)) } else { 0 };
+        if wanted > 0 {
+            return Some(Step::Read(wanted));
+        }
+        let open = self.retry.open_classes(self.lanes.rules().now);
+        let detachable = self.room().detachable(self.capacity.connections);
+        let id = choose::label_ready(self.lanes, self.bodies, open, detachable)?;
+        self.reload(id, open)
+    }
+
+    pub fn next_call(mut self, recipient: Recipient<'_>) -> Option<Step> {
+        let Self { capacity, pacer, .. } = self;
+        let is_fast = self.room().is_fast();
+        let selector = Selector { lanes: self.lanes, retry: self.retry, record: self.record };
+        let newest = if capacity.prefers_newest { selector.newest_leader() } else { None };
+        let due = newest.or_else(|| selector.next_leader(recipient, self.calls));
+        let shortcut = due.filter(|_| is_fast).and_then(|due| selector.shortcut(due, self.bodies, recipient.tasks));
+        let leader = shortcut.or(due);
+        let wanted = if self.can_read { self.room().wanted(leader, capacity, self.bodies.bytes()) } else { 0 };
+        let detachable = self.room().detachable(capacity.connections);
+        let limits = CallLimits { capacity, window: self.policy.window, detachable, is_fast, pacer, recipient };
+        // Without shares, redriven and ordinary messages take turns.
+        let is_redrive_due = recipient.grant.map_or(!self.calls.was_last_redelivery(), |grant| grant.share.is_redrive);
+        if let Some(redrives) = &mut self.redrives
+            && (is_redrive_due || (leader.is_none() && wanted == 0))
+            && let Some(step) = redrives.next_step(self.calls, limits)
+        {
+            return Some(step);
+        }
+        if wanted > 0 {
+            return Some(Step::Read(wanted));
+        }
+        let leader = leader?;
+        if !self.bodies.has(leader.lane.first()) {
+            let Leader { id, company, .. } = leader;
+            return self.reload(id, company);
+        }
+        let may_be_missed = recipient.wall_ms.is_some() && !self.room().is_last_of_subject(leader.lane, self.can_read);
+        let occurrences = may_be_missed.then_some(self.occurrences);
+        let plan = Plan::new(self.calls.next_id(), leader, self.lanes, self.bodies, self.retry, limits, occurrences)?;
+        plan.carry_out(self.lanes, self.bodies, self.retry, self.calls)
+    }
+
+    /// Asks for the bodies of a lane, and of the nearby lanes in `company`.
+    fn reload(self, id: LaneId, company: Classes) -> Option<Step> {
+        let lane = self.lanes.get(id)?;
+        let takes_turns = self.policy.ordering == Ordering::Key && !self.room().is_fast();
+        let turn = self.capacity.brief_messages.min(self.capacity.messages);
+        let depth = self.reload_depth.next(self.lanes, takes_turns.then_some(turn));
+        // Further bodies would be dropped again while their lanes wait.
+        let is_single = lane.is_isolated() || (lane.key.is_some() && self.pacer.is_some_and(Pacer::is_slow));
+        Some(Step::Reload(reload::range(self.lanes, (id, lane), company, if is_single { 1 } else { depth })))
+    }
+
+    fn room(&self) -> Room<'_> {
+        let Self { policy, record, cursor, allowance, span, .. } = *self;
+        Room { policy, lanes: self.lanes, record, cursor, allowance, span }
+    }
+}
