@@ -145,6 +145,11 @@ pub struct Broker {
 }
 
 impl Broker {
+    /// Starts broker 0 as the only member of a new cluster.
+    pub async fn start_alone(cluster: &Cluster) -> Self {
+        Self::start(cluster, 0, Arc::new(SessionBook::in_memory())).await
+    }
+
     async fn start(cluster: &Cluster, number: u8, book: Arc<SessionBook>) -> Self {
         let (host, scope, access) = (Host::new(number), TaskScope::current(), Arc::<AccessControl>::default());
         let network = Network { usual: Duration::from_millis(5), slow_percent: 1, slow: Duration::from_millis(100) };

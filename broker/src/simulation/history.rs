@@ -26,7 +26,10 @@ impl Label {
     }
 
     pub fn of(message: &TMessage) -> Self {
-        let value = message.value.as_ref().unwrap();
+        Self::of_value(message.value.as_ref().unwrap())
+    }
+
+    pub fn of_value(value: &[u8]) -> Self {
         Self { key: value[0], number: u32::from_be_bytes(value[1..5].try_into().unwrap()) }
     }
 }

@@ -10,6 +10,7 @@ mod cluster;
 mod concurrency;
 mod delayed;
 mod evidence;
+mod fairness;
 mod finished;
 mod floods;
 mod handovers;

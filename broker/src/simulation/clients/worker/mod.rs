@@ -5,6 +5,7 @@
 mod ledger;
 mod state;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,11 +68,16 @@ impl Worker {
 
     /// Runs until the handle is dropped.
     pub fn spawn(self: &Arc<Self>, cluster: &Cluster, host: &Arc<Host>) -> AbortOnDropHandle<()> {
+        self.spawn_for(0..BROKERS, cluster, host)
+    }
+
+    /// The same, but it attaches only to these brokers.
+    pub fn spawn_for(self: &Arc<Self>, brokers: Range<u8>, cluster: &Cluster, host: &Arc<Host>) -> AbortOnDropHandle<()> {
         let dial = cluster.switch.dial(host);
         let id = format!("worker-{}", fastrand::u32(..));
         let worker = Arc::clone(self);
         AbortOnDropHandle::new(tokio::spawn(async move {
-            join_all((0..BROKERS).map(|broker| worker.stay_attached(broker, &dial, &id))).await;
+            join_all(brokers.map(|broker| worker.stay_attached(broker, &dial, &id))).await;
         }))
     }
 
