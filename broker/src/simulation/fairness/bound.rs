@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::ideal;
 use super::idle::longest_idle_period;
 use super::turns::{Wait, waits};
-use super::workload::{Job, Key, REACTION, TURN, Workload};
+use super::workload::{Consumers, Job, Key, REACTION, TURN, Workload};
 
 /// The broker may be this many times worse than the ideal. A key can be first in one round and last in the next.
 const FACTOR: u32 = 2;
@@ -71,6 +71,10 @@ fn longest_job(run: &Workload) -> Duration {
 
 /// Compares each task's first start with its first under the ideal scheduler, its second with the second, and so on.
 fn late_task(run: &Workload) -> Option<Violation> {
+    // A webhook has no tasks. The number of its starts would only show whether quick or slow topics went first.
+    if matches!(run.consumers, Consumers::Webhook { .. }) {
+        return None;
+    }
     let run = as_offered_to_tasks(run);
     // The slowest pace is not the worst for every task, because the pace decides which backlogs meet.
     let paces: [fn(&Job) -> Duration; 2] = [|job| job.length, |job| job.length.max(TURN) * FACTOR];
