@@ -53,7 +53,8 @@ pub fn bid(room: Room<'_>, retry: &RetryState, redrives: Option<&Redrives>, can_
 impl Dispatch<'_> {
     /// The next step toward a complete [`bid`].
     pub fn look(self) -> Option<Step> {
-        let wanted = if self.can_read { self.room().wanted_by_key(choose::is_ready(self.lanes, self.retry)) } else { 0 };
+        let can_send = choose::is_ready(self.lanes, self.retry) || choose::ready_topics(self.lanes, self.retry).next().is_some();
+        let wanted = if self.can_read { self.room().wanted_before_call(can_send) } else { 0 };
         if wanted > 0 {
             return Some(Step::Read(wanted));
         }

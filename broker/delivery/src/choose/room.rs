@@ -80,7 +80,7 @@ impl Room<'_> {
     pub fn wanted(&self, leader: Option<Leader<'_>>, capacity: Capacity, cached: usize) -> u32 {
         let lanes = self.lanes;
         if self.policy.ordering == Ordering::Key {
-            return self.wanted_by_key(leader.is_some());
+            return self.wanted_before_call(leader.is_some());
         }
         let tally = lanes.index().tally();
         let quiet = u32::try_from(tally.quiet_messages).unwrap_or(u32::MAX);
@@ -101,7 +101,12 @@ impl Room<'_> {
         wanted.min(self.left(self.is_passing()))
     }
 
-    /// The same under key ordering. While there is something to send, small reads are not worth their overhead.
+    /// The same under key ordering. Passing a backlog can take seconds, so it happens in the background and no call waits for it.
+    pub fn wanted_before_call(&self, can_send: bool) -> u32 {
+        if can_send && self.cursor.has_unread() && self.is_passing() { 0 } else { self.wanted_by_key(can_send) }
+    }
+
+    /// How many messages are worth reading under key ordering. While there is something to send, small reads are not worth their overhead.
     pub fn wanted_by_key(&self, can_send: bool) -> u32 {
         let is_passing = self.is_passing();
         let quiet = u32::try_from(self.lanes.index().tally().quiet_lanes).unwrap_or(u32::MAX);

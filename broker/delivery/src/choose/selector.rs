@@ -6,6 +6,7 @@
 
 use crate::fail::RetryState;
 use crate::lanes::{Bodies, Calls, Class, Classes, Group, History, Lane, LaneId, Lanes, List, MAX_PASSES, Pool, Turn};
+use crate::read::NEAR_MESSAGES;
 use crate::record::Record;
 use crate::tasks::{Recipient, TaskList, TopicId};
 
@@ -59,18 +60,23 @@ impl<'a> Selector<'a> {
         Some(Leader { id, lane, pool: None, turn, company: Classes::of(lane.class) })
     }
 
-    /// Replaces a leader from the line that needs a read with the line's oldest key. For a fast subscriber, this keeps the keys close
-    /// enough in the log that one read serves them all.
+    /// Replaces a leader from the line with the line's oldest key, if it needs a read or is far ahead. For a fast subscriber, this keeps
+    /// the keys close enough in the log that one read serves them all.
     pub fn shortcut(self, leader: Leader<'a>, bodies: &Bodies, tasks: Option<&TaskList>) -> Option<Leader<'a>> {
         let pool = self.lanes.index().pool(leader.pool)?;
-        if leader.turn.list != List::Line || bodies.has(leader.lane.first()) || !pool.turns().allows_shortcut() {
+        if leader.turn.list != List::Line || !pool.turns().allows_shortcut() {
             return None;
         }
         let oldest = self.oldest_idle(pool, Classes::LINE.and(self.open_classes()))?;
         let id = self.member_to_send(pool, oldest, tasks)?;
+        let lane = self.lanes.get(id)?;
+        let is_near = leader.lane.backlog.head().start.offset < lane.backlog.head().start.offset + NEAR_MESSAGES / 2;
+        if id == leader.id || (is_near && bodies.has(leader.lane.first())) {
+            return None;
+        }
         let turn = Turn { begins_round: false, is_shortcut: true, ..leader.turn };
         let company = leader.company.or(Classes::LINE);
-        (id != leader.id).then_some(Leader { id, lane: self.lanes.get(id)?, turn, company, ..leader })
+        Some(Leader { id, lane, turn, company, ..leader })
     }
 
     fn open_classes(self) -> Classes {

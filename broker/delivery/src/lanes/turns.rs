@@ -113,7 +113,7 @@ impl Turns {
         for (list, passes) in List::ALL.into_iter().zip(&mut self.passes) {
             if list == turn.list {
                 *passes = 0;
-            } else if list.is_among(turn.ready) {
+            } else if list.is_among(turn.ready) && (list != List::New || turn.list == List::Single) {
                 *passes = passes.saturating_add(1);
             }
         }

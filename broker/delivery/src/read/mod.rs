@@ -15,5 +15,5 @@ mod restored;
 pub use cursor::Cursor;
 pub use depth::ReloadDepth;
 pub use floor::Floor;
-pub use intake::{Intake, split};
+pub use intake::{Intake, NEAR_MESSAGES, split};
 pub use restored::{Fate, Restored};
