@@ -465,7 +465,7 @@ impl Delivery {
     #[cfg(test)]
     pub(crate) fn check_due(&self, rows: &std::collections::BTreeMap<bytes::Bytes, bytes::Bytes>, now: Instant) {
         if let Some(record) = self.recorder.record() {
-            record.due().check(record.token(), rows, &self.lanes, now);
+            record.due().check(record, rows, &self.lanes, now);
         }
     }
 
@@ -542,6 +542,11 @@ impl Delivery {
             if let Some(pending) = self.cursor.replay().filter(|pending| pending.after <= self.floor.mark().after) {
                 self.restart(replay::position(pending));
             }
+        }
+        if self.phase.reads()
+            && let Some(record) = self.recorder.record_mut()
+        {
+            record::drop_finished(record, &mut self.lanes, self.allowance);
         }
         self.cursor.watch_backlog(&self.lanes, self.recorder.record());
         self.hold.settle(&mut self.calls, self.floor.mark().after);

@@ -235,6 +235,10 @@ impl Backlog {
         paged.pieces.push((end, runs));
     }
 
+    pub const fn has_pieces(&self) -> bool {
+        self.paged.is_some()
+    }
+
     /// Whether a piece outside the gap ends here.
     pub fn has_piece(&self, end: Ordinal) -> bool {
         self.paged.as_ref().is_some_and(|paged| paged.pieces.iter().any(|(other, _)| *other == end))

@@ -149,7 +149,7 @@ impl Lanes {
         self.map.get(&id).map(|lane| &**lane)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (LaneId, &Lane)> {
+    pub fn iter(&self) -> impl Iterator<Item = (LaneId, &Lane)> + Clone {
         self.map.iter().map(|(id, lane)| (*id, &**lane))
     }
 

@@ -77,8 +77,7 @@ pub fn restore(
             absence::discard(lanes, lost, &mut chunk.missing, How::Gone(Loss::Expired));
         }
     }
-    let has_absent_ready = record.is_some_and(|record| !record.absent().classes().and(Classes::CLEAN).is_empty())
-        || lanes.index().topics().served(lanes.roster()).any(|waiting| !waiting.absent.is_empty());
+    let has_absent_ready = record.is_some_and(|record| record.has_absent_clean(lanes));
     let is_served = |lane: &Lane| lanes.unserved(lane).is_none();
     let is_wanted = |((id, _), slice): &Part| {
         let lane = match id {

@@ -92,21 +92,21 @@ mod tests {
     use tokio::time::Instant;
 
     use super::super::codec::decode_lane;
-    use super::super::keys::{Index, Token};
+    use super::super::keys::Index;
     use super::*;
     use crate::lanes::Lanes;
 
     impl DueCount {
         /// Compares it with every row of another index.
-        pub(crate) fn check(&self, token: Token, rows: &BTreeMap<Bytes, Bytes>, lanes: &Lanes, now: Instant) {
+        pub(crate) fn check(&self, record: &crate::record::Record, rows: &BTreeMap<Bytes, Bytes>, lanes: &Lanes, now: Instant) {
             let timeline = lanes.rules().timeline;
             let mut expected: BTreeMap<_, u64> = BTreeMap::new();
-            for (key, value) in rows.range(Index::Age.keys_from(token, START)) {
+            for (key, value) in rows.range(Index::Age.keys_from(record.token, START)) {
                 let (place, id) = Index::Age.cursor_of(key).unwrap();
                 let (lane, _) = decode_lane(value, timeline).unwrap();
                 let is_due =
                     lane.class.is_ready() || (lane.class.is_timed() && lane.stored.unwrap().order <= timeline.time_of(now));
-                if is_due && lanes.get(id).is_none_or(|lane| !lane.is_resolved) {
+                if is_due && !record.leftovers.covers(place) && lanes.get(id).is_none_or(|lane| !lane.is_resolved) {
                     *expected.entry(lane.topic_id()).or_default() += lane.backlog.count();
                     assert!(self.topics[&lane.topic_id()].earliest_ms() <= Some(lane.wait_end.due_ms(place, self.origin_ms)));
                 }

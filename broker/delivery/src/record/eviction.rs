@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::loading::{Sizes, loaded_pools, runs_to_keep};
+use super::leftovers;
+use super::loading::{Sizes, loaded_pools, page_size, runs_to_keep};
 use super::parked;
 use super::state::Record;
 use crate::lanes::{Class, Group, GroupEvent, LANE_BYTES, Lane, LaneId, Lanes};
@@ -22,6 +23,21 @@ pub fn evict(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allowan
     );
     evict_lanes(record, lanes, evicts_quiet, allowance);
     record.tidy_at = (is_complete && is_nearly_full(lanes, allowance)).then(|| lanes.revision());
+}
+
+/// Frees the finished lanes while writes fail. That visits every lane, so it waits for a page of them, or for the next failure.
+#[inline]
+pub fn drop_finished(record: &mut Record, lanes: &mut Lanes, allowance: usize) {
+    if record.drop_at.is_none_or(|at| lanes.index().tally().outdated < at) || !is_nearly_full(lanes, allowance) {
+        return;
+    }
+    for (id, stored) in leftovers::droppable(lanes, &record.absent) {
+        record.leftovers.add(id, stored);
+        if lanes.remove(id).is_some_and(|lane| !lane.kind.is_loose()) {
+            record.keys.insert(id);
+        }
+    }
+    record.drop_at = Some(lanes.index().tally().outdated + page_size(allowance));
 }
 
 /// Eviction begins while an eighth of the memory is free, so that reading can go on during the write.
@@ -94,6 +110,9 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allow
 fn evict_lane(record: &mut Record, lanes: &mut Lanes, id: LaneId) {
     let is_evictable = |lane: &&Lane| lane.is_stored() && !lane.is_lent && lane.flight.is_none() && !lane.is_unsorted();
     let Some(lane @ &Lane { stored: Some(stored), kind, .. }) = lanes.get(id).filter(is_evictable) else { return };
+    if record.leftovers.covers(stored.place) {
+        return;
+    }
     record.due.add(id, lane);
     record.hides_topics |= lane.hides_topics();
     match lane.topic_id() {

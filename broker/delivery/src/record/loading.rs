@@ -42,6 +42,7 @@ enum Purpose {
     /// The next lanes of an index, from its cursor.
     Next(Index),
     Sweep(Class, Cursor),
+    Leftovers,
     Lookup(LaneId),
     Pieces(LaneId),
     Keys,
@@ -153,14 +154,18 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     let needs_letters = has_given_up && index.count(Class::DEAD) == 0 && absent.count(Class::FORMER) == 0;
     // A small record is loaded whole, so that `status` can name every key. Parked lanes come back only when they are needed.
     let may_fit = index.tally().bytes < allowance / 4 && absent.lanes > absent.count(Class::PARKED);
-    let needs_oldest = !record.knows_oldest(lanes) || needs_letters || may_fit;
+    // See `leftovers.rs`.
+    let is_failing = record.drop_at.is_some();
+    let needs_oldest = !record.knows_oldest(lanes) || needs_letters || may_fit || (is_failing && record.has_absent_clean(lanes));
+    let leftovers = record.leftovers.rows.oldest.filter(|_| has_room && !is_failing);
+    let leftovers = leftovers.map(|from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Leftovers));
     let oldest = if needs_oldest && has_room { absent.oldest } else { None };
     let oldest = oldest.into_iter().map(move |from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Next(Index::Age)));
     let classes = absent.parts.iter().filter_map(move |(class, part)| {
         let index = Index::Class(*class);
         if !has_room {
             None
-        } else if is_running_low(*class, part, lanes, sizes) {
+        } else if is_running_low(*class, part, lanes, sizes) && !(is_failing && class.is_clean()) {
             Some(Query::scan(*token, index, part.cursor, sizes.page, Purpose::Next(index)))
         } else {
             part.sweep.map(|from| Query::scan(*token, index, from, sizes.page, Purpose::Sweep(*class, from)))
@@ -169,8 +174,9 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     let keys = record.keys.cursor().into_iter().map(|from| Query::scan(*token, Index::Key, (0, from), KEY_PAGE, Purpose::Keys));
     let parked =
         index.groups().filter(|_| has_room).into_iter().flat_map(move |groups| parked_queries(*token, None, groups, sizes));
-    let pools = if has_room && !index.topics().is_empty() { pool_queries(*token, lanes, allowance) } else { Vec::new() };
-    lookups.chain(pieces).chain(oldest).chain(parked).chain(classes).chain(pools).chain(keys)
+    let mut pools = if has_room && !index.topics().is_empty() { pool_queries(*token, lanes, allowance) } else { Vec::new() };
+    pools.retain(|query| !(is_failing && matches!(query.purpose, Purpose::Pool(_, class) if class.is_clean())));
+    lookups.chain(pieces).chain(oldest).chain(parked).chain(classes).chain(pools).chain(leftovers).chain(keys)
 }
 
 /// The topics' pools whose first lanes stay in memory. Together they keep as many as the common pool, so this also returns the
@@ -250,7 +256,9 @@ pub fn count_due(record: &mut Record, lanes: &Lanes, query: &Query, rows: &[Row]
         record.due.advance(class, (order, id.saturating_add(1)));
         if lanes.get(id).is_none_or(|lane| !lane.is_resolved) {
             let (lane, _) = decode_lane(value, lanes.rules().timeline).ok_or(Damaged("a lane cannot be decoded"))?;
-            record.due.add(id, &lane);
+            if !lane.stored.is_some_and(|stored| record.leftovers.covers(stored.place)) {
+                record.due.add(id, &lane);
+            }
         }
     }
     if rows.len() < query.limit {
@@ -277,7 +285,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             Purpose::Pool(..) => Index::Class(Class::PARKED),
             Purpose::Sweep(class, _) => Index::Class(class),
             Purpose::Lookup(_) | Purpose::Keys => Index::Key,
-            Purpose::Inspect => Index::Age,
+            Purpose::Inspect | Purpose::Leftovers => Index::Age,
         };
         let cursors: Option<Vec<Cursor>> = rows.iter().map(|(key, _)| index.cursor_of(key)).collect();
         let cursors = cursors.ok_or(Damaged("a row has an invalid key"))?;
@@ -297,6 +305,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         let cursor = match query.purpose {
             Purpose::Next(Index::Class(class)) => absent.parts.get_mut(&class).map(|part| &mut part.cursor),
             Purpose::Next(_) => absent.oldest.as_mut(),
+            Purpose::Leftovers => self.record.leftovers.rows.oldest.as_mut(),
             Purpose::Sweep(class, from) => {
                 // Another event may have restarted the sweep.
                 if let Some(part) = absent.parts.get_mut(&class)
@@ -323,7 +332,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         if let Some(cursor) = cursor {
             *cursor = next.ok_or(Damaged("some of its lanes are missing"))?;
         }
-        self.record.is_finding_former &= !self.record.absent.sweeps().is_empty();
+        self.record.is_finding_former &= self.record.is_sweeping();
         self.record.review_keys(self.lanes, self.allowance);
         Ok(())
     }
@@ -334,8 +343,15 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             return Ok(());
         }
         let (mut lane, epoch) = decode_lane(value, self.lanes.rules().timeline).ok_or(Damaged("a lane cannot be decoded"))?;
-        lane.stored.and_then(|stored| self.record.absent.remove(stored)).ok_or(Damaged("it has a lane that its head lacks"))?;
-        self.record.due.remove(id, &lane);
+        let is_leftover = lane.stored.is_some_and(|stored| self.record.leftovers.covers(stored.place));
+        let counts = if is_leftover { &mut self.record.leftovers.rows } else { &mut self.record.absent };
+        lane.stored.and_then(|stored| counts.remove(stored)).ok_or(Damaged("it has a lane that its head lacks"))?;
+        if is_leftover {
+            lane.finish_below(Ordinal::MAX);
+            lane.setback = None;
+        } else {
+            self.record.due.remove(id, &lane);
+        }
         for (cause, _) in Cause::ALL.into_iter().zip(self.record.causes).filter(|(_, last)| *last > epoch) {
             (self.catch_up)(&mut lane, cause);
             lane.is_changed = true;

@@ -21,6 +21,7 @@ mod inspect;
 mod key_filter;
 mod key_page;
 mod keys;
+mod leftovers;
 mod loading;
 mod parked;
 mod recorder;
@@ -29,7 +30,7 @@ mod state;
 mod writing;
 
 pub use census::Census;
-pub use eviction::{evict, is_nearly_full, park};
+pub use eviction::{drop_finished, evict, is_nearly_full, park};
 pub use head::{Damaged, Head, Replay, subscriber_of};
 pub use inspect::finished_ids;
 pub use key_page::KeyPage;

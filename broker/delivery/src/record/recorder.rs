@@ -51,6 +51,7 @@ impl Recorder {
     /// Returns false if the write belonged to a record that has since been dropped.
     pub fn end_write(&mut self, token: Token, is_stored: bool, lanes: &mut Lanes) -> bool {
         let Some(record) = self.record_mut().filter(|record| record.token() == token) else { return false };
+        record.drop_at = (!is_stored).then_some(0);
         if is_stored {
             writing::confirm(record, lanes);
         } else if !record.is_stored() {

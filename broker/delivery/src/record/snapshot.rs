@@ -60,9 +60,13 @@ pub fn snapshot(record: &mut Record, lanes: &mut Lanes, target: Mark) -> Option<
     let is_beyond =
         |lane: &Lane| lane.is_linked && lane.stored.is_none() && (lane.first() >= end.next() || lane.backlog.is_empty());
     lanes.adjust_where(is_beyond, |lane| lane.is_linked = false);
-    let mut totals: BTreeMap<u8, u64> = record.absent.parts.iter().map(|(class, part)| (class.number(), part.count)).collect();
-    let mut messages = record.absent.messages;
-    let mut sweeps = record.absent.sweeps();
+    let leftovers = &record.leftovers.rows;
+    let mut totals: BTreeMap<u8, u64> = BTreeMap::new();
+    for (class, part) in record.absent.parts.iter().chain(&leftovers.parts) {
+        *totals.entry(class.number()).or_default() += part.count;
+    }
+    let mut messages = record.absent.messages + leftovers.messages;
+    let mut sweeps = record.absent.sweeps().or(leftovers.classes());
     let mut is_finding_former = record.is_finding_former;
     for (lane, stored) in lanes.iter().filter_map(|(_, lane)| Some((lane, lane.stored?))) {
         *totals.entry(stored.class.number()).or_default() += 1;

@@ -8,6 +8,7 @@ use super::due_count::DueCount;
 use super::head::Head;
 use super::key_filter::KeyFilter;
 use super::keys::Token;
+use super::leftovers::Leftovers;
 use crate::ids::{Mark, Ordinal};
 use crate::lanes::{Cause, Class, Classes, LaneId, Lanes, Rules};
 
@@ -24,6 +25,9 @@ pub struct Record {
     /// How far it is complete, once the write in progress is confirmed.
     pub(super) end: Mark,
     pub(super) absent: Absent,
+    pub(super) leftovers: Leftovers,
+    /// Set while writes fail: the number of outdated lanes at which the finished ones are next dropped.
+    pub(super) drop_at: Option<usize>,
     pub(super) due: DueCount,
     pub(super) keys: KeyFilter,
     pub(super) causes: [u64; Cause::ALL.len()],
@@ -48,6 +52,8 @@ impl Record {
             token,
             end,
             absent: Absent::default(),
+            leftovers: Leftovers::default(),
+            drop_at: None,
             due: DueCount::default(),
             keys: KeyFilter::empty(),
             causes: Default::default(),
@@ -139,12 +145,27 @@ impl Record {
 
     /// Whether the record may have this lane, given that it is not in memory.
     pub fn may_have(&self, id: LaneId) -> bool {
-        self.absent.lanes > 0 && self.keys.may_have(id)
+        self.unloaded_lanes() > 0 && self.keys.may_have(id)
+    }
+
+    const fn unloaded_lanes(&self) -> u64 {
+        self.absent.lanes + self.leftovers.rows.lanes
+    }
+
+    /// Whether rows that may have missed an event have yet to be loaded.
+    pub(super) fn is_sweeping(&self) -> bool {
+        !self.absent.sweeps().is_empty() || !self.leftovers.rows.is_empty()
     }
 
     /// Whether a lane that is not in memory may have this message, or an older one.
     pub fn may_reach(&self, place: Ordinal) -> bool {
         self.absent.oldest.is_some_and(|(oldest, _)| oldest <= place)
+    }
+
+    /// Whether absent lanes may wait for nothing but their first call.
+    pub fn has_absent_clean(&self, lanes: &Lanes) -> bool {
+        let in_pools = lanes.index().topics().served(lanes.roster()).flat_map(|waiting| waiting.absent.keys());
+        self.absent.parts.keys().chain(in_pools).any(|class| class.is_clean())
     }
 
     pub fn knows_oldest(&self, lanes: &Lanes) -> bool {
@@ -177,7 +198,7 @@ impl Record {
     /// Brings every absent lane into the class of former ones.
     pub fn find_former(&mut self) {
         self.sweep(Classes::ALL.without(Classes::of(Class::FORMER)));
-        self.is_finding_former = !self.absent.sweeps().is_empty();
+        self.is_finding_former = self.is_sweeping();
     }
 
     /// Loads the absent lanes of these classes, whether or not they are due.
@@ -201,11 +222,11 @@ impl Record {
 
     /// Keeps the filter of keys useful as lanes come and go.
     pub(super) fn review_keys(&mut self, lanes: &Lanes, allowance: usize) {
-        if self.absent.lanes == 0 && lanes.overflow().is_none() {
+        if self.unloaded_lanes() == 0 && lanes.overflow().is_none() {
             self.keys = KeyFilter::empty();
         } else if lanes.rules().ordering != hqueue_metadata::Ordering::None {
             // Two filters exist while one is built, and together they get at most a quarter of the memory.
-            self.keys.review(usize::try_from(self.absent.lanes).unwrap_or(usize::MAX / 8) + lanes.len(), allowance / 8);
+            self.keys.review(usize::try_from(self.unloaded_lanes()).unwrap_or(usize::MAX / 8) + lanes.len(), allowance / 8);
         }
     }
 }

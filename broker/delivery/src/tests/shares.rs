@@ -89,3 +89,30 @@ fn pausing_a_task_frees_the_jobs_behind_it_in_stored_parallel_keys() {
     model.run(5000);
     assert!(model.log.iter().all(|job| job.task == 0 || job.consumed.len() == 1));
 }
+
+#[test]
+fn a_stored_backlog_drains_while_the_record_cannot_be_written() {
+    for (per_key, crashes) in [(1, false), (1, true), (8, false)] {
+        let mut model = model(per_key);
+        model.memory = LITTLE_MEMORY;
+        // This job holds the checkpoint, so that every row counts after a restart.
+        model.declines = Box::new(|key| (key == 0).then_some(Reply::Deferred(Duration::from_secs(100))));
+        model.put(0..6000);
+        model.run(1000);
+        model.put((1..6000).step_by(7));
+        model.run_unwritable(5000);
+        let left = model.delivery.report().unfinished;
+        assert!(left < 2500, "{per_key} per key: {left} are left");
+        model.put((1..6000).step_by(11));
+        if crashes {
+            model.crash();
+        } else {
+            model.run(1500);
+            model.restart();
+        }
+        model.declines = Box::new(|_| None);
+        model.drain();
+        assert!(crashes || model.log.iter().all(|job| job.consumed.len() == 1));
+        assert!(model.most_memory < 2 * LITTLE_MEMORY, "{}", model.most_memory);
+    }
+}
