@@ -260,6 +260,10 @@ impl Health {
         self.needs_ping |= doubt.can_ping;
         if doubt.can_ping || !has_evidence {
             self.fail(trial, if doubt.has_timed_out { UNHEALTHY_AFTER } else { 1 }, now);
+            if doubt.has_timed_out {
+                // Calls that hang time out one after another. The messages of the last must not return at once as a probe.
+                self.probe_at = Some(now + self.delay(MAX_PROBE_DELAY, 0.5));
+            }
         }
     }
 
