@@ -304,10 +304,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn every_class_for_the_size_of_a_backlog_is_read() {
+        let timeline = Timeline { instant: Instant::now(), time: 0 };
+        for size in 0..=22 {
+            let row = [size, 9, 9, 1, 0, 0, size, 0, 2, 1, b'k', 0, 9, 1, 0, 0, 1, 0, 1, 0, 1, 0];
+            let (lane, _) = decode_lane(&row, timeline).unwrap();
+            assert_eq!((lane.class.is_clean(), lane.round.is_some()), (true, size >= 3));
+        }
+    }
+
+    #[test]
     fn a_role_follows_what_earlier_releases_read() {
         let timeline = Timeline { instant: Instant::now(), time: 0 };
-        let cases: [(&[u8], &[u8], _, _); 8] = [
-            (b"\x02\x01k", b"\x03\x00\x01t", Kind::Key, Some(&b"k"[..])),
+        let cases: [(&[u8], &[u8], _, _); 9] = [
+            (b"\x02\x01k", b"\x00\x00\x01t\x01", Kind::Parallel, Some(&b"k"[..])),
+            (b"\x02\x01k", b"\x03\x00\x01t", Kind::Key, Some(b"k")),
             (b"\x00", b"\x02\x01k\x00\x01t", Kind::Detached, Some(b"k")),
             (b"\x02\x00", b"", Kind::Key, Some(&b""[..])),
             (b"\x02\x00", b"\x00", Kind::Parallel, None),
