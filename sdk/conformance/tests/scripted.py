@@ -5,11 +5,12 @@ import io
 import socket
 import struct
 import threading
+from collections.abc import Callable
 from typing import NamedTuple
 
 from hqueue_sdk import _fields as idl
 from proxy import method_of, with_length
-from support import wait
+from support import Adapter, wait
 from wire import BOOL, I16, I32, I64, LIST, STRING, STRUCT, Fields, decode, record
 
 EPOCH = -0x1122334455667789
@@ -27,6 +28,9 @@ class Result(NamedTuple):
     consumed: int
     kept: int | None = None
     failure: int | None = None
+
+
+GIVEN_BACK = Result(0, kept=0)
 
 
 class Finished(NamedTuple):
@@ -71,7 +75,7 @@ class Stream:
     def push(
         self, values: dict[int, str], partition: int = 0, epoch: int | None = EPOCH, attempt: int = 1, may_have_run: bool | None = None
     ) -> int:
-        """Pushes values by their sequence numbers, and returns the id of the push."""
+        """Pushes values by their sequence numbers, and returns the id of the push. The worker may give it back unstarted."""
         self._last_push += 1
         messages = [_message(partition, sequence, value) for sequence, value in values.items()]
         push = record(
@@ -94,18 +98,22 @@ class Stream:
         """Waits until the worker keeps at most this many messages of a push, and returns the results so far."""
 
         def arrived() -> list[Result]:
-            sent = [each for frame in list(self.frames) for each in frame.get(idl.CONSUMER_FRAME_RESULTS, [])]
-            own = [each for each in sent if each[idl.PUSH_RESULT_PUSH_ID] == push]
-            found = [Result(each[idl.PUSH_RESULT_CONSUMED], each.get(idl.PUSH_RESULT_KEPT), each.get(idl.PUSH_RESULT_FAILURE)) for each in own]
+            found = self._results_so_far(push)
             return found if found and (found[-1].kept or 0) <= until_kept else []
 
         return wait(f"a result of push {push}", arrived)
 
     def run(self, values: dict[int, str], **fields: int | None) -> list[Result]:
         """Pushes and waits for the results. The health check then keeps the worker from naming a job that happened to be slow."""
-        results = self.results(self.push(values, **fields))
+        results = self.results(self._deliver(values, lambda: False, fields))
         self.check_health()
         return results
+
+    def begin(self, worker: Adapter, sequence: int, value: str) -> int:
+        """Waits until the worker has begun a new message, and returns the id of its push."""
+        push = self._deliver({sequence: value}, lambda: value in worker.values("begin"), {})
+        worker.wait_for("begin", value)
+        return push
 
     def check_health(self) -> None:
         """When this returns, the worker has read all earlier frames."""
@@ -118,6 +126,29 @@ class Stream:
     def end(self) -> None:
         """The socket stays open for reading, so that a late frame causes no reset."""
         self._connection.shutdown(socket.SHUT_WR)
+
+    def _deliver(self, values: dict[int, str], has_begun: Callable[[], bool], fields: dict[str, int | None]) -> int:
+        """Returns the id of a push that the worker has begun or answered.
+
+        Even an idle worker gives a push back if its handler's thread stalls for 200 ms. Like a real broker, this then pushes it again.
+        """
+
+        def offer() -> int | None:
+            wait("a free slot", self._has_slots)
+            push = self.push(values, **fields)
+            wait(f"the start of push {push}", lambda: has_begun() or self._results_so_far(push))
+            return None if self._results_so_far(push) == [GIVEN_BACK] else push
+
+        return wait("a push that is not given back", offer)
+
+    def _has_slots(self) -> bool:
+        announced = [frame[idl.CONSUMER_FRAME_SLOTS] for frame in list(self.frames) if idl.CONSUMER_FRAME_SLOTS in frame]
+        return not announced or announced[-1] > 0
+
+    def _results_so_far(self, push: int) -> list[Result]:
+        sent = [each for frame in list(self.frames) for each in frame.get(idl.CONSUMER_FRAME_RESULTS, [])]
+        own = [each for each in sent if each[idl.PUSH_RESULT_PUSH_ID] == push]
+        return [Result(each[idl.PUSH_RESULT_CONSUMED], each.get(idl.PUSH_RESULT_KEPT), each.get(idl.PUSH_RESULT_FAILURE)) for each in own]
 
 
 class ScriptedBroker:

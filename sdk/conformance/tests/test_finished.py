@@ -113,8 +113,7 @@ def test_another_broker_gets_the_results_before_the_running_jobs(scripted: Scrip
     staying.run({0: "on-the-open-stream"}, partition=2)
     lost.run({0: "taken-over"})
     lost.run({0: "unconfirmed"}, partition=1)
-    lost.push({1: "running/hang1"})
-    worker.wait_for("begin", "running/hang1")
+    lost.begin(worker, 1, "running/hang1")
     scripted.is_down = True
     lost.end()
 
@@ -133,8 +132,7 @@ def test_another_broker_gets_the_results_before_the_running_jobs(scripted: Scrip
 def test_an_abandoned_job_counts_only_in_its_epoch(scripted: ScriptedBroker, work: Start, tmp_path: Path, epoch: int | None, runs: int) -> None:
     worker = work()
     stream = scripted.next_stream()
-    push = stream.push({0: "job/hang1"})
-    worker.wait_for("begin")
+    push = stream.begin(worker, 0, "job/hang1")
     stream.cancel(push)
     stream.check_health()
     (tmp_path / "1").touch()
@@ -160,8 +158,7 @@ def test_a_draining_worker_reports_a_job_that_ends_while_the_broker_is_down(scri
     worker = work()
     stream = scripted.next_stream()
     stream.run({0: "earlier"})
-    stream.push({1: "job/hang1"})
-    worker.wait_for("begin", "job/hang1")
+    stream.begin(worker, 1, "job/hang1")
     worker.process.stdin.close()
     stream.first_frame_with(idl.CONSUMER_FRAME_DETACH)
     scripted.is_down = True
