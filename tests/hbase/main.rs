@@ -27,5 +27,6 @@ mod producers;
 mod restarts;
 mod story;
 mod support;
+mod table_deletion;
 mod valve;
 mod waiting;

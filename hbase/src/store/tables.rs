@@ -74,8 +74,9 @@ impl HBaseStore {
         let (gateways, deadline) = (&self.shared.gateways, self.shared.read_deadline());
         let facts = async {
             let Some(found) = table::describe(gateways, &name, deadline).await? else { return Ok(TableFacts::default()) };
-            let is_enabled = table::is_enabled(gateways, &name, deadline).await?;
-            let regions = table::regions(gateways, &name, deadline).await?;
+            let is_enabled = table::if_exists(gateways, &name, deadline, || table::is_enabled(gateways, &name, deadline)).await?;
+            let regions = table::if_exists(gateways, &name, deadline, || table::regions(gateways, &name, deadline)).await?;
+            let Some((is_enabled, regions)) = is_enabled.zip(regions) else { return Ok(TableFacts::default()) };
             Ok(TableFacts {
                 table: name.to_string(),
                 is_enabled,

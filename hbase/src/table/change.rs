@@ -5,15 +5,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::describe::{Description, describe, descriptor, exists, is};
+use super::describe::{BEFORE_A_REPEAT, Description, describe, descriptor, if_exists, is};
 use super::name::TableName;
 use super::spec::{INCARNATION, Identity, TableSpec, UID, family, made};
 use crate::gateway::{GatewayError, Gateways, args, nothing};
 use crate::generated::{TColumnFamilyDescriptor, TNamespaceDescriptor};
 use crate::schema::{HEADERS, INDEX, MESSAGE};
-
-/// Between two tries of a change: nobody tells when a table is ready for it. All are made until a deadline.
-const BEFORE_A_REPEAT: Duration = Duration::from_millis(200);
 
 /// How long a change without an answer is awaited before it is sent again.
 const SLOW_CHANGE: Duration = Duration::from_secs(60);
@@ -130,7 +127,8 @@ pub async fn remove(gateways: &Gateways, table: &TableName, which: Uuid, deadlin
 pub async fn set_enabled(gateways: &Gateways, table: &TableName, enabled: bool, deadline: Instant) -> Result<(), GatewayError> {
     let (change, look) = if enabled { ("enableTable", "isTableEnabled") } else { ("disableTable", "isTableDisabled") };
     loop {
-        if !exists(gateways, table, deadline).await? || is(gateways, look, table, deadline).await? {
+        let is_done = if_exists(gateways, table, deadline, || is(gateways, look, table, deadline)).await?;
+        if is_done.unwrap_or(true) {
             return Ok(());
         }
         match gateways.call(change, args().structure(1, &table.for_tables()).end()).await {

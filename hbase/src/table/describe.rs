@@ -1,6 +1,7 @@
 //! Asks HBase about a table, its regions and the cluster.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -10,6 +11,13 @@ use super::spec::{INCARNATION, Identity, UID};
 use crate::gateway::{GatewayError, Gateways, args, decode, list_field, optional, string_field, struct_field};
 use crate::generated::{THRegionLocation, TTableDescriptor, TTableName};
 use crate::schema::MESSAGE;
+
+/// The pause before a table is checked again. HBase sends no notification when it has finished a change.
+pub(super) const BEFORE_A_REPEAT: Duration = Duration::from_millis(200);
+
+/// How long a table that exists but cannot be read is assumed to be half deleted. A deletion usually takes less than a second, and a
+/// lasting error is reported this much later.
+const SLOW_DELETION: Duration = Duration::from_secs(15);
 
 /// What HBase has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +52,29 @@ pub async fn exists(gateways: &Gateways, table: &TableName, deadline: Instant) -
     is(gateways, "tableExists", table, deadline).await
 }
 
+/// Reads something about a table. Returns `None` if the table does not exist, or is deleted meanwhile.
+///
+/// HBase deletes a table in steps, and still reports that it exists after its descriptor is gone. The gateway's errors have no type for
+/// a missing table, so a failed read is repeated until it succeeds or the table no longer exists.
+pub(crate) async fn if_exists<T, F: Future<Output = Result<T, GatewayError>>>(
+    gateways: &Gateways,
+    table: &TableName,
+    deadline: Instant,
+    read: impl Fn() -> F,
+) -> Result<Option<T>, GatewayError> {
+    let give_up_at = deadline.min(Instant::now() + SLOW_DELETION);
+    while exists(gateways, table, deadline).await? {
+        match read().await {
+            Err(error @ GatewayError::Failed { .. }) if !error.is_denied() && Instant::now() + BEFORE_A_REPEAT < give_up_at => {
+                tracing::debug!(%table, %error, "checking whether the table is being deleted");
+            }
+            result => return result.map(Some),
+        }
+        tokio::time::sleep(BEFORE_A_REPEAT).await;
+    }
+    Ok(None)
+}
+
 pub(crate) async fn descriptor(
     gateways: &Gateways,
     table: &TableName,
@@ -59,14 +90,7 @@ pub(crate) async fn find_descriptor(
     table: &TableName,
     deadline: Instant,
 ) -> Result<Option<TTableDescriptor>, GatewayError> {
-    if !exists(gateways, table, deadline).await? {
-        return Ok(None);
-    }
-    match descriptor(gateways, table, deadline).await {
-        // It may have been deleted between the two calls.
-        Err(GatewayError::Failed { .. }) if !exists(gateways, table, deadline).await? => Ok(None),
-        found => found.map(Some),
-    }
+    if_exists(gateways, table, deadline, || descriptor(gateways, table, deadline)).await
 }
 
 /// What HBase has under this name; `None` if there is no such table.

@@ -11,7 +11,7 @@ mod spec;
 
 pub use change::{MayGoOn, adopt, create, ensure_namespace, remove, set_enabled, set_ttl, truncate};
 pub use describe::{Description, Region, cluster_id, describe, exists, is_enabled, regions};
-pub(crate) use describe::{descriptor, find_descriptor, list};
+pub(crate) use describe::{descriptor, find_descriptor, if_exists, list};
 pub use name::TableName;
 pub(crate) use rows::{delete_cells, edge_key};
 pub use rows::{delete_rows, why_no_queue};
