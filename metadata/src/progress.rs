@@ -29,6 +29,8 @@ pub struct Progress {
     pub topics: u64,
     /// Dead letters since a message was last consumed.
     pub dead_in_a_row: u32,
+    /// By the hash of a task's name: its dead letters since one of its jobs last succeeded.
+    pub dead_by_task: BTreeMap<u64, u32>,
     /// Workers may be running jobs of this partition, so its next owner waits for them to say so.
     pub has_workers: bool,
     /// The messages that workers are running, by the hash of the worker's id. An empty list stands for any of the partition's messages.
@@ -117,6 +119,8 @@ impl KeyBacklog {
 struct Fields {
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_in_a_row: Option<u32>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    dead_by_task: BTreeMap<String, u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     finished: Option<Finished>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -189,6 +193,7 @@ impl Progress {
         loop {
             let fields = Fields {
                 dead_in_a_row: Some(self.dead_in_a_row).filter(|n| *n > 0),
+                dead_by_task: self.dead_by_task.iter().map(|(task, dead)| (format!("{task:x}"), *dead)).collect(),
                 workers: self.has_workers.then_some(true),
                 jobs: self
                     .jobs
@@ -220,6 +225,11 @@ impl Progress {
         let progress = fields.finished.and_then(|finished| finished.parse(checkpoint)).unwrap_or_default();
         Self {
             dead_in_a_row: fields.dead_in_a_row.unwrap_or_default(),
+            dead_by_task: fields
+                .dead_by_task
+                .iter()
+                .filter_map(|(task, dead)| Some((u64::from_str_radix(task, 16).ok()?, *dead)))
+                .collect(),
             has_workers: fields.workers == Some(true),
             jobs: fields.jobs.iter().filter_map(|(worker, ids)| parse_jobs(worker, ids)).collect(),
             discards: fields.discarded.unwrap_or_default(),

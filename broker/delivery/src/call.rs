@@ -42,8 +42,10 @@ pub struct Failure {
     pub is_attempt: bool,
     /// The endpoint has accepted another message since [`Suspicion::since`], so the cause is probably the message.
     pub has_evidence: bool,
-    /// Dead-lettering is suspended, because the consumer fails on every message.
+    /// Dead-lettering is suspended, because the consumer fails on every message, or on every job of this task.
     pub is_outage: bool,
+    /// It would have been an attempt, but too many other jobs of its task are failing.
+    pub is_spared: bool,
     /// The consumer has crashed during the call, so the message is kept apart from now on.
     pub is_crash: bool,
 }

@@ -58,7 +58,7 @@ impl Dispatch<'_> {
         if wanted > 0 {
             return Some(Step::Read(wanted));
         }
-        let open = self.retry.open_classes(self.lanes.rules().now);
+        let open = self.retry.open_classes(None, self.lanes.rules().now);
         let detachable = self.room().detachable(self.capacity.connections);
         let id = choose::label_ready(self.lanes, self.bodies, open, detachable)?;
         self.reload(id, open)

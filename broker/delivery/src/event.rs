@@ -18,7 +18,7 @@ use crate::fail::Letter;
 use crate::lanes::Parallelism;
 use crate::record::{Census, Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
 use crate::takeover::{Applied, ClaimEvent, HoldEvent, Recovery};
-use crate::tasks::{Recipient, Roster, TaskPolicy};
+use crate::tasks::{Recipient, Roster, TaskPolicy, TopicId};
 use crate::upkeep::Rows;
 
 /// Where delivery begins.
@@ -110,8 +110,8 @@ pub enum Event<'a> {
     Roster(Option<Arc<Roster>>),
     /// The partition has moved to a healthier endpoint.
     Rerouted,
-    /// A message was consumed, on any broker, after a call of this partition had failed.
-    Recovered,
+    /// A message was consumed, on any broker, after a call of this partition had failed. With a task, both were of that task.
+    Recovered(Option<TopicId>),
 
     /// Something has changed about the jobs that can outlast a call.
     Hold(HoldEvent<'a>),

@@ -128,6 +128,8 @@ pub use report::{
 };
 pub use shares::{Bid, Decision, Shares};
 pub use takeover::{Applied, Claim, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery};
-pub use tasks::{Grant, Recipient, Roster, Share, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted};
+pub use tasks::{
+    Grant, Recipient, Roster, Share, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted, has_task_outages,
+};
 pub use topic_runs::TopicRuns;
 pub use upkeep::Rows;

@@ -1,6 +1,7 @@
 //! Passes each event and demand to the parts that it concerns, and moves between the phases.
 
 mod positions;
+mod waits;
 
 use std::time::Duration;
 
@@ -98,7 +99,7 @@ impl Delivery {
             cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, filter, restored),
             floor,
             occurrences: Occurrences::default(),
-            retry: RetryState::new(options.retry_min, options.retry_max, random.fork()),
+            retry: RetryState::new(options, random.fork()),
             pacer: None,
             recorder: Recorder::new(random),
             redrives: None,
@@ -176,7 +177,7 @@ impl Delivery {
                 }
             }
             Event::Rerouted => self.wake(Cause::Reroute),
-            Event::Recovered => self.wake(Cause::Recovery),
+            Event::Recovered(task) => self.recover(task),
 
             Event::Hold(event) => {
                 let obsolete_to = self.report().obsolete_to;
@@ -691,23 +692,9 @@ impl Delivery {
         if let Some(run) = poison::finish_letter(&mut self.lanes, id) {
             self.lanes.note_discarded(how, run);
         }
-        self.retry.reset();
+        self.retry.outages_mut().end(None);
         if let Some(redrives) = &mut self.redrives {
             redrives.results_mut().forget(id);
-        }
-    }
-
-    fn wake(&mut self, cause: Cause) {
-        if cause == Cause::Resume {
-            self.floor.forget_attempts();
-            self.hold.void();
-        }
-        fail::wake_all(&mut self.lanes, cause, &mut self.retry, self.poison);
-        if let Some(record) = self.recorder.record_mut() {
-            record.note(cause);
-        }
-        if let Some(redrives) = &mut self.redrives {
-            redrives.wake(cause, &mut self.retry);
         }
     }
 

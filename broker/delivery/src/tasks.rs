@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::Replayed;
+use hqueue_metadata::{Ordering, Replayed, SubscriptionOptions};
 use siphasher::sip::SipHasher13;
+
+/// This `--max-span`, which is the default and the largest, sets no limit.
+pub const UNLIMITED_SPAN: u32 = 1_000_000;
 
 /// A hash of a topic. It is the same in every release, because the record sorts rows by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TopicId(pub(crate) u64);
+pub struct TopicId(pub u64);
 
 /// A topic that lanes wait for.
 #[derive(Debug, PartialEq, Eq)]
@@ -102,6 +105,11 @@ pub enum Stale {
     Expired,
     /// A later occurrence of its schedule is waiting.
     Missed,
+}
+
+/// Whether outages are judged for each task. They are not if any job that waits could hold up its whole partition.
+pub fn has_task_outages(options: &SubscriptionOptions) -> bool {
+    options.ordering != Ordering::Partition && options.max_span >= UNLIMITED_SPAN
 }
 
 impl TopicId {

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use crate::tasks::TopicId;
 
 /// Each run of messages with one topic, and their positions in the call.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct TopicRuns(SmallVec<[(TopicId, Range<u32>); 1]>);
 
 impl TopicRuns {
@@ -26,6 +26,19 @@ impl TopicRuns {
                 self.0.push((topic, start..start + 1));
             }
         }
+    }
+
+    pub fn first(&self) -> Option<TopicId> {
+        self.0.first().map(|(topic, _)| *topic)
+    }
+
+    /// Removes the first `count` messages.
+    #[inline]
+    pub fn skip(&mut self, count: u32) {
+        self.0.retain_mut(|(_, run)| {
+            *run = run.start.saturating_sub(count)..run.end.saturating_sub(count);
+            run.end > 0
+        });
     }
 
     pub(crate) fn truncate(&mut self, messages: u32) {

@@ -110,10 +110,11 @@ pub fn of_partitions(reporter: &Reporter, options: &SubscriptionConfig, partitio
         Some(TProblem { partition: Some(partition), message_i_d: Some(id.to_string()), ..Kind::Stuck.problem(summary) })
     };
     let can_skip = |obstacle: &Obstacle| obstacle.state != MessageState::DeadLettering;
+    let of_task = if reporter.tasks.is_enabled() { " of its task" } else { "" };
     let lines = [
         line(
             &|_, obstacle| can_skip(obstacle) && obstacle.uncounted >= UNCOUNTED_FAILURES,
-            "whose failures do not count as attempts until the endpoint accepts another message",
+            &format!("whose failures do not count as attempts until the endpoint accepts another message{of_task}"),
         ),
         line(
             &|summary, obstacle| can_skip(obstacle) && summary.is_span_full,

@@ -162,10 +162,11 @@ impl Subscription {
     pub fn start(&self, partition: i16, checkpoint: Checkpoint, progress: Progress) {
         self.context.stored(partition, checkpoint.id);
         let dead_in_a_row = progress.dead_in_a_row;
+        let dead_by_task = progress.dead_by_task.clone();
         let resumes = self.resumes.lock();
         let worker = Arc::new(SubscriptionWorker::new(Arc::clone(&self.context), partition, checkpoint, progress, resumes.last));
-        if dead_in_a_row > 0 {
-            self.group().restore(&(Arc::clone(&worker) as _), dead_in_a_row);
+        if dead_in_a_row > 0 || !dead_by_task.is_empty() {
+            self.group().restore(&(Arc::clone(&worker) as _), dead_in_a_row, &dead_by_task);
             self.context.dispatcher.context.watch_owners();
         }
         self.add_worker(&worker);

@@ -13,6 +13,7 @@ use crate::ids::{Ordinal, Run, id_of, ordinal};
 use crate::lanes::{CallState, Calls, Class, Group, Kind, Lane, LaneId, Lanes, NextTurn, OpenCall, detach};
 use crate::read::regroup::MAX_LINKED_BYTES;
 use crate::record;
+use crate::topic_runs::TopicRuns;
 
 /// A default batch, so that the search holds no more memory than a call.
 const READ_MESSAGES: u32 = 1000;
@@ -153,6 +154,7 @@ fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)], is_
         state: CallState::Sent,
         began: lanes.rules().now,
         parts,
+        topics: TopicRuns::default(),
         lanes: ends.into_iter().collect(),
         groups: SmallVec::new(),
         is_late: false,

@@ -15,6 +15,7 @@ use crate::lanes::{
     Bodies, CallState, Class, Classes, Group, Groups, History, Kind, Lane, LaneId, Lanes, NextTurn, OpenCall, Pacer, Pool,
 };
 use crate::tasks::{Recipient, Share, TaskPolicy};
+use crate::topic_runs::TopicRuns;
 
 /// How many lanes of a class are passed over because they cannot join a call, which bounds the time to build one.
 const MAX_PASSED: usize = 64;
@@ -113,6 +114,7 @@ pub fn gather(
         state: CallState::Sent,
         began: lanes.rules().now,
         parts: SmallVec::new(),
+        topics: TopicRuns::default(),
         lanes: SmallVec::new(),
         groups: SmallVec::new(),
         leader: leader.id,
@@ -168,6 +170,7 @@ pub fn gather(
         next.current = member.next_run().map(|run| Reverse((run.first, at)));
     }
     request.topics.truncate(taken);
+    call.topics.clone_from(&request.topics);
     call.lanes = members.iter().filter(|member| member.taken_to > 0).map(|member| (member.id, member.taken_to)).collect();
     (!request.slices.is_empty()).then_some((request, call))
 }

@@ -3,9 +3,8 @@
 use hqueue_metadata::{Ordering, SubscriptionOptions};
 
 use crate::lanes::{Parallelism, Rules};
+use crate::tasks::UNLIMITED_SPAN;
 
-/// This `--max-span`, which is the default and the largest, sets no limit.
-const UNLIMITED_SPAN: u32 = 1_000_000;
 /// Enough independent keys to fill the calls of many connections, even if the batches are small.
 const MIN_WINDOW: u32 = 2000;
 

@@ -10,29 +10,30 @@ use crate::tasks::{Share, TopicId};
 /// Whether a lane could be sent now, or at least examined, whichever endpoint asks.
 #[inline]
 pub fn is_ready(lanes: &Lanes, retry: &RetryState) -> bool {
-    !retry.open_classes(lanes.rules().now).and(lanes.index().common().classes()).is_empty()
+    !retry.open_classes(None, lanes.rules().now).and(lanes.index().common().classes()).is_empty()
         || ready_topics(lanes, retry).any(|topic| !lanes.roster().restricts(topic))
 }
 
 /// The topics whose pools have a lane that could be sent now, to an endpoint that takes it.
-pub fn ready_topics<'a>(lanes: &'a Lanes, retry: &RetryState) -> impl Iterator<Item = TopicId> + use<'a> {
-    let open = retry.open_classes(lanes.rules().now);
+pub fn ready_topics<'a>(lanes: &'a Lanes, retry: &'a RetryState) -> impl Iterator<Item = TopicId> + use<'a> {
+    let open = move |topic| retry.open_classes(Some(topic), lanes.rules().now);
     let served = lanes.index().topics().served(lanes.roster());
-    served.filter(move |waiting| !open.and(waiting.pool.classes()).is_empty()).map(|waiting| waiting.topic.id)
+    served.filter(move |waiting| !open(waiting.topic.id).and(waiting.pool.classes()).is_empty()).map(|waiting| waiting.topic.id)
 }
 
 /// When a lane that only the throttle holds back can be sent.
 pub fn throttled_until(lanes: &Lanes, retry: &RetryState) -> Option<Instant> {
-    // Without a throttle, the pools need no visit.
-    retry.deadline(Classes::ALL, lanes.rules().now)?;
-    let classes = lanes.pools_for(None).fold(Classes::default(), |classes, (_, pool)| classes.or(pool.classes()));
-    retry.deadline(classes, lanes.rules().now)
+    let outages = retry.outages();
+    if !outages.may_hold_back() {
+        return None;
+    }
+    lanes.pools_for(None).filter_map(|(task, pool)| outages.deadline(task, pool.classes(), lanes.rules().now)).min()
 }
 
 /// An offer for each pool that has a ready lane.
-pub fn offers<'a>(lanes: &'a Lanes, retry: &RetryState, is_redrive: bool) -> impl Iterator<Item = Offer> + use<'a> {
-    let open = retry.open_classes(lanes.rules().now);
+pub fn offers<'a>(lanes: &'a Lanes, retry: &'a RetryState, is_redrive: bool) -> impl Iterator<Item = Offer> + use<'a> {
     lanes.pools_for(None).filter_map(move |(task, pool)| {
+        let open = retry.open_classes(task, lanes.rules().now);
         let idle = open.and(pool.files().classes());
         let key_calls = if idle.is_empty() { fewest_calls(pool, open)? } else { 0 };
         let is_fresh = !idle.and(Classes::FRESH.with(Class::SUSPECT)).is_empty();

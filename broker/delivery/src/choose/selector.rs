@@ -52,7 +52,7 @@ impl<'a> Selector<'a> {
     /// The newest lane that is ready and has not failed. It is the least likely to hang.
     pub fn newest_leader(self) -> Option<Leader<'a>> {
         let index = self.lanes.index();
-        let ready = self.open_classes().and(index.classes());
+        let ready = self.open_classes(None).and(index.classes());
         let newest = ready.iter().filter_map(|class| index.filed(class, 0).next_back());
         let newest = newest.filter_map(|(order, id)| Some((order, id, self.lanes.get(id)?)));
         let (_, id, lane) = newest.filter(|(.., lane)| lane.history() != History::Suspect).max_by_key(|(order, ..)| *order)?;
@@ -67,7 +67,7 @@ impl<'a> Selector<'a> {
         if leader.turn.list != List::Line || !pool.turns().allows_shortcut() {
             return None;
         }
-        let oldest = self.oldest_idle(pool, Classes::LINE.and(self.open_classes()))?;
+        let oldest = self.oldest_idle(pool, Classes::LINE.and(self.open_classes(leader.pool)))?;
         let id = self.member_to_send(pool, oldest, tasks)?;
         let lane = self.lanes.get(id)?;
         let is_near = leader.lane.backlog.head().start.offset < lane.backlog.head().start.offset + NEAR_MESSAGES / 2;
@@ -79,8 +79,8 @@ impl<'a> Selector<'a> {
         Some(Leader { id, lane, turn, company, ..leader })
     }
 
-    fn open_classes(self) -> Classes {
-        self.retry.open_classes(self.lanes.rules().now)
+    fn open_classes(self, pool: Option<TopicId>) -> Classes {
+        self.retry.open_classes(pool, self.lanes.rules().now)
     }
 
     fn takes(self, tasks: Option<&TaskList>, pool: Option<TopicId>) -> bool {
@@ -91,7 +91,7 @@ impl<'a> Selector<'a> {
     /// `calls` is the number of the partition's calls in flight.
     fn leader_in(self, topic: Option<TopicId>, calls: u32, tasks: Option<&TaskList>) -> Option<Leader<'a>> {
         let pool = self.lanes.index().pool(topic)?;
-        let ready = self.open_classes().and(pool.classes());
+        let ready = self.open_classes(topic).and(pool.classes());
         let (list, chosen) = self.choose(pool, ready, calls)?;
         let round = pool.turns().round();
         // A topic's jobs without a key have one lane, which need not take turns with itself.
@@ -127,8 +127,8 @@ impl<'a> Selector<'a> {
 
     fn oldest_idle(self, pool: &Pool, classes: Classes) -> Option<Candidate> {
         let files = pool.files();
-        let (_, class) = classes.iter().filter_map(|class| Some((files.iter(class, 0).next()?, class))).min()?;
-        let (_, id) = files.iter(class, 0).nth(self.retry.choose(class, || files.count(class)))?;
+        let ((_, first), class) = classes.iter().filter_map(|class| Some((files.iter(class, 0).next()?, class))).min()?;
+        let (_, id) = files.iter(class, 0).nth(self.retry.choose(self.lanes, first, class, || files.count(class)))?;
         Some(Candidate { id, class, calls: 0 })
     }
 
@@ -139,7 +139,10 @@ impl<'a> Selector<'a> {
             return Some(front.id);
         } else if !front.class.is_clean() {
             let members = pool.groups()?.members(group, front.class, 0);
-            return members.clone().nth(self.retry.choose(front.class, || members.count())).map(|(_, id)| id);
+            return members
+                .clone()
+                .nth(self.retry.choose(self.lanes, front.id, front.class, || members.count()))
+                .map(|(_, id)| id);
         }
         let index = self.lanes.index();
         let pools = index.pools_of(group).filter(|topic| self.takes(tasks, *topic));

@@ -13,7 +13,7 @@ use crate::call::{CallId, Request};
 use crate::ending::How;
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
-use crate::lanes::{Bodies, Calls, LaneId, Lanes, OpenCall, Turn};
+use crate::lanes::{Bodies, Calls, Classes, LaneId, Lanes, OpenCall, Turn};
 use crate::tasks::{Stale, TaskPolicy};
 
 /// A decision that has not changed the lanes yet.
@@ -47,6 +47,10 @@ impl Plan {
         limits: CallLimits<'_>,
         occurrences: Option<&mut Occurrences>,
     ) -> Option<Self> {
+        // Its task decides which throttle applies.
+        if Classes::THROTTLED.has(leader.lane.class) && leader.lane.topic.is_none() && retry.outages().has_failing_tasks() {
+            return Some(Self::Wait(leader.id));
+        }
         let mut policy = TaskPolicy::default();
         if let Some(screen) = Screen::new(lanes, limits.recipient) {
             let head = leader.lane.backlog.head();
@@ -70,7 +74,7 @@ impl Plan {
     pub fn carry_out(self, lanes: &mut Lanes, bodies: &mut Bodies, retry: &mut RetryState, calls: &mut Calls) -> Option<Step> {
         Some(match self {
             Self::Call { request, call, turn } => {
-                retry.on_call(lanes.get(call.leader)?.class, call.id, call.began);
+                retry.on_call(lanes.get(call.leader)?, call.id, call.began);
                 lanes.take_turn(call.next_turn.pool, turn);
                 calls.begin(call, lanes);
                 Step::Send(request)

@@ -3,7 +3,9 @@
 //! `replies` blames a failure on the call's first message, and `retry` chooses its backoff. The caller has already decided whether the
 //! failure counts as an attempt. A message is *poison* once it is rejected, or fails its last attempt alone in a call. `poison` then
 //! blocks its lane, or keeps it unfinished until its dead letter is stored. `wake` and `single` end a wait early.
+//! `outage` throttles the resends while many messages fail.
 
+mod outage;
 pub mod poison;
 mod replies;
 mod retry;

@@ -6,7 +6,7 @@ use hqueue_metadata::Ordering;
 use tokio::time::Instant;
 
 use super::poison::Poison;
-use super::retry::RetryState;
+use super::retry::{RetryState, Task};
 use crate::call::{CallId, Reply};
 use crate::ids::Ordinal;
 use crate::lanes::{
@@ -53,17 +53,18 @@ struct Verdict {
 impl Replies<'_> {
     /// `time_left` is what remains of the first message's TTL, and `task` is its policy.
     pub fn apply(&mut self, id: CallId, reply: Reply, error: &str, time_left: Duration, task: &TaskPolicy) {
-        self.retry.end_call(id);
+        self.retry.outages_mut().end_call(id);
         let Some(mut call) = self.calls.end(id) else { return };
         let rest = match reply {
             Reply::All => {
                 let head = call.head(self.lanes).and_then(|id| self.lanes.get(id));
+                self.retry.on_consumed(&call, u32::MAX, self.lanes);
                 self.retry.on_success(head.map_or(History::Clean, Lane::history));
                 finish(&mut call, u32::MAX, self.lanes, self.pacer.as_deref_mut());
                 return;
             }
             Reply::First(count) => {
-                self.retry.reset();
+                self.retry.on_consumed(&call, count, self.lanes);
                 finish(&mut call, count, self.lanes, self.pacer.as_deref_mut());
                 Rest::UNAFFECTED
             }
@@ -96,7 +97,7 @@ impl Replies<'_> {
             call.drop_below(call.id_after(count).unwrap_or(Ordinal::MAX));
         }
         let Some(call) = self.calls.get_mut(id) else { return };
-        self.retry.reset();
+        self.retry.on_consumed(call, count, self.lanes);
         finish(call, count, self.lanes, self.pacer.as_deref_mut());
     }
 
@@ -171,6 +172,7 @@ impl Replies<'_> {
         let may_overtake = lanes.rules().ordering != Ordering::Partition;
         let seen = if id == call.leader { call.began } else { now };
         let poison = if call.is_redelivery { *poison } else { poison.for_task(task) };
+        let task = Task { topic: retry.task_of(call, lanes), policy: task };
         let rest = lanes.update(id, |lane| {
             if reply == Reply::Deferred(Duration::ZERO) && !is_alone {
                 retry.search_again();
@@ -228,6 +230,7 @@ fn finish(call: &mut OpenCall, count: u32, lanes: &mut Lanes, mut pacer: Option<
         }
     }
     call.drop_below(limit);
+    call.topics.skip(count);
     call.leave_groups(lanes);
 }
 
@@ -236,7 +239,7 @@ fn verdict(
     reply: Reply,
     trouble: &mut Trouble,
     retry: &mut RetryState,
-    task: &TaskPolicy,
+    task: Task<'_>,
     may_overtake: bool,
     was_suspect: bool,
     now: Instant,
@@ -251,7 +254,7 @@ fn verdict(
             Verdict { history: History::Suspect, wait: None, rest: Rest::UNAFFECTED }
         }
         Reply::Busy { has_evidence } => {
-            let wait = Some(retry.on_busy(trouble, has_evidence, now));
+            let wait = Some(retry.on_busy(trouble, has_evidence, task.topic, now));
             // It may be about one message, so a batch that keeps getting it is split if the others could overtake.
             let is_split = may_overtake && (trouble.deferrals > 1 || was_suspect);
             if is_split {

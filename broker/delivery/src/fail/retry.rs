@@ -3,10 +3,6 @@
 //! When a call fails, its first message is retried alone. The others become suspects, which are resent in
 //! calls of 1, 2, 4, ... messages, starting again from 1 after each failure. A healthy neighbour of one poison message is therefore
 //! handled fewer than three times on average. If such a call crashes the consumer, its messages are resent one by one.
-//!
-//! Without partition ordering, an outage would make every suspect fail and retry on its own. So after a streak of failures of
-//! different messages, resends are throttled until a call succeeds. Only a new message can show that the consumer works, so those are
-//! merely spaced out.
 
 use std::time::Duration;
 
@@ -14,20 +10,14 @@ use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
+use super::outage::{Outages, Sign};
 use crate::call::{CallId, Failure, MAX_LOSSES, REPEATED_LOSSES};
 use crate::ids::Ordinal;
-use crate::lanes::{Cause, Class, Classes, History, Lane, Trouble, Wait, Wake};
-use crate::tasks::TaskPolicy;
+use crate::lanes::{Cause, Class, Classes, History, Lane, LaneId, Lanes, OpenCall, Trouble, Wait, Wake};
+use crate::tasks::{TaskPolicy, TopicId, has_task_outages};
 
 /// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
 pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
-/// The length of the streak at which throttling starts.
-const OUTAGE_STREAK: u32 = 32;
-/// After this many unsuccessful calls in a row, messages are not tried oldest first, because the oldest ones may all be poison.
-const SEARCH_AFTER: u32 = 2;
-/// New messages are spaced by a millisecond for each this many unsuccessful calls in a row. So 5,000 bad messages are passed in
-/// seconds, while a consumer that is down for an hour gets about ten calls a second.
-const MISSES_PER_MILLISECOND: u32 = 1000;
 /// A message that is kept apart asks again after one to two times this long, which costs a read of the metadata store.
 const APART_DELAY: Duration = Duration::from_millis(250);
 
@@ -35,6 +25,7 @@ const APART_DELAY: Duration = Duration::from_millis(250);
 pub struct RetryState {
     min: Duration,
     max: Duration,
+    has_task_outages: bool,
     random: fastrand::Rng,
     suspect_batch: u32,
     /// This many suspects are sent one by one before `suspect_batch` grows again.
@@ -43,51 +34,49 @@ pub struct RetryState {
     declined_batch: u32,
     /// The end of the messages that a worker gave back, and their number. They may be slow, so they are spread over all connections.
     given_back: Option<(Ordinal, u32)>,
-    /// Unsuccessful calls since the last success.
-    misses: u32,
-    /// Those of them that suggest an outage, not counting any during a throttle.
-    streak: u32,
-    throttle: Option<Throttle>,
-    /// When the next new message may be sent.
-    spaced_until: Option<Instant>,
+    outages: Outages,
     /// Picks the next message during a streak. It changes with every failure.
     choice: usize,
 }
 
+/// The task of a message that has failed.
 #[derive(Clone, Copy, Debug)]
-struct Throttle {
-    until: Instant,
-    /// The throttled call that is in flight.
-    call: Option<CallId>,
+pub struct Task<'a> {
+    /// See [`RetryState::task_of`].
+    pub topic: Option<TopicId>,
+    pub policy: &'a TaskPolicy,
 }
 
 impl RetryState {
-    pub fn new(min: Duration, max: Duration, random: fastrand::Rng) -> Self {
+    pub fn new(options: &SubscriptionOptions, random: fastrand::Rng) -> Self {
+        Self::with(options.retry_min, options.retry_max, has_task_outages(options), random)
+    }
+
+    fn with(min: Duration, max: Duration, has_task_outages: bool, random: fastrand::Rng) -> Self {
         Self {
             min,
             max,
+            has_task_outages,
             random,
             suspect_batch: 1,
             singles: 0,
             declined_batch: u32::MAX,
             given_back: None,
-            misses: 0,
-            streak: 0,
-            throttle: None,
-            spaced_until: None,
+            outages: Outages::default(),
             choice: 0,
         }
     }
 
     /// A state with the same options, which has seen no reply.
     pub fn fork(&mut self) -> Self {
-        Self::new(self.min, self.max, self.random.fork())
+        Self::with(self.min, self.max, self.has_task_outages, self.random.fork())
     }
 
-    pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
+    pub fn reconfigure(&mut self, options: &SubscriptionOptions) {
         self.min = options.retry_min;
         self.max = options.retry_max;
-        self.throttle = None;
+        self.has_task_outages = has_task_outages(options);
+        self.outages.lift_throttles();
     }
 
     /// The backoff of a message with this many failed attempts.
@@ -95,37 +84,28 @@ impl RetryState {
         Backoff::new(self.min, self.max).jittered(attempts, self.random.f64())
     }
 
-    /// The backoff after this many failures that are the endpoint's.
-    fn outage_delay(&mut self, failures: u32) -> Duration {
-        Backoff::new(self.min, self.max.min(MAX_OUTAGE_DELAY)).jittered(failures, self.random.f64())
+    /// The backoff after failures that are the endpoint's.
+    fn outage_backoff(&self) -> Backoff {
+        Backoff::new(self.min, self.max.min(MAX_OUTAGE_DELAY))
     }
 
-    /// The classes that may be sent now. Throttled lanes are sent one call at a time.
-    pub fn open_classes(&self, now: Instant) -> Classes {
-        let mut open = Classes::of(Class::RETRY);
-        if self.spaced_until.is_none_or(|until| until <= now) {
-            open = open.or(Classes::CLEAN);
-        }
-        if self.throttle.is_none_or(|throttle| throttle.until <= now && throttle.call.is_none()) {
-            open = open.or(Classes::THROTTLED);
-        }
-        open
+    pub const fn outages(&self) -> &Outages {
+        &self.outages
     }
 
-    /// Until when the throttle holds back the lanes of this class.
-    pub fn throttled_until(&self, class: Class) -> Option<Instant> {
-        Classes::THROTTLED.has(class).then_some(self.throttle?.until)
+    pub const fn outages_mut(&mut self) -> &mut Outages {
+        &mut self.outages
     }
 
-    /// When one of these classes opens.
-    pub fn deadline(&self, classes: Classes, now: Instant) -> Option<Instant> {
-        let throttle = if classes.and(Classes::THROTTLED).is_empty() { None } else { self.throttle };
-        throttle.map(|throttle| throttle.until).into_iter().chain(self.spaced_until).filter(|at| *at > now).min()
+    /// The classes of a pool that may be sent now.
+    #[inline]
+    pub fn open_classes(&self, pool: Option<TopicId>, now: Instant) -> Classes {
+        self.outages.open_classes(pool, now)
     }
 
-    /// Which of a class's `count` lanes to send next. After several failures in a row, that is a random one.
-    pub fn choose(&self, class: Class, count: impl FnOnce() -> usize) -> usize {
-        let is_searching = Classes::THROTTLED.has(class) && (self.throttle.is_some() || self.misses >= SEARCH_AFTER);
+    /// Which of a class's `count` lanes to send next, given the first. After several failures in a row, that is a random one.
+    pub fn choose(&self, lanes: &Lanes, first: LaneId, class: Class, count: impl FnOnce() -> usize) -> usize {
+        let is_searching = Classes::THROTTLED.has(class) && self.outages.is_searching(lanes.get(first).and_then(Lane::topic_id));
         if is_searching { self.choice.checked_rem(count()).unwrap_or(0) } else { 0 }
     }
 
@@ -146,31 +126,36 @@ impl RetryState {
         self.given_back = (count > 0).then_some((end, count));
     }
 
-    pub fn on_call(&mut self, class: Class, call: CallId, now: Instant) {
-        if Classes::THROTTLED.has(class)
-            && let Some(throttle) = &mut self.throttle
-        {
-            throttle.call = Some(call);
-        } else if class.is_clean() && self.misses >= MISSES_PER_MILLISECOND {
-            self.spaced_until = Some(now + Duration::from_millis((self.misses / MISSES_PER_MILLISECOND).into()).min(self.max));
+    pub fn on_call(&mut self, leader: &Lane, call: CallId, now: Instant) {
+        self.outages.on_call(leader.topic_id(), leader.class, call, self.max, now);
+    }
+
+    /// Ends every streak of failures.
+    pub fn reset(&mut self) {
+        self.outages.end_all();
+    }
+
+    /// Ends the streaks that the first `count` messages of this call have disproved.
+    pub fn on_consumed(&mut self, call: &OpenCall, count: u32, lanes: &Lanes) {
+        if !self.outages.has_failing_tasks() {
+            return self.reset();
+        }
+        let Some(first) = self.task_of(call, lanes) else { return self.reset() };
+        self.outages.end(Some(first));
+        for (task, _) in call.topics.within(0..count) {
+            self.outages.end(Some(task));
         }
     }
 
-    pub fn end_call(&mut self, call: CallId) {
-        if let Some(throttle) = &mut self.throttle {
-            throttle.call.take_if(|own| *own == call);
-        }
+    /// The task of a call's first message, if that has outages of its own.
+    pub fn task_of(&self, call: &OpenCall, lanes: &Lanes) -> Option<TopicId> {
+        // An adopted call has no list of topics.
+        let of_lane = || lanes.get(call.head(lanes)?)?.topic_id().filter(|topic| lanes.roster().knows(*topic));
+        call.topics.first().or_else(of_lane).filter(|_| self.has_task_outages)
     }
 
-    pub const fn reset(&mut self) {
-        self.misses = 0;
-        self.streak = 0;
-        self.throttle = None;
-        self.spaced_until = None;
-    }
-
+    /// A whole call was consumed, whose first message had this history.
     pub fn on_success(&mut self, history: History) {
-        self.reset();
         self.declined_batch = self.declined_batch.saturating_mul(2);
         if history != History::Suspect {
             return;
@@ -196,14 +181,13 @@ impl RetryState {
     }
 
     /// Records a busy reply, and returns the backoff.
-    pub fn on_busy(&mut self, trouble: &mut Trouble, has_evidence: bool, now: Instant) -> Wait {
-        self.miss();
+    pub fn on_busy(&mut self, trouble: &mut Trouble, has_evidence: bool, topic: Option<TopicId>, now: Instant) -> Wait {
+        self.miss(Sign::Spreading, topic.map(|topic| (topic, Sign::Spreading)), now);
         trouble.deferrals = trouble.deferrals.saturating_add(1);
         note_evidence(trouble, has_evidence, now);
-        self.extend_streak(now);
         // If only this message is deferred, waking it after every success would ignore the consumer's request.
         let wake = Wake::default().with(Cause::NewEndpoint, true).with(Cause::Recovery, !has_evidence && trouble.deferrals > 1);
-        Wait::new(now + self.outage_delay(trouble.deferrals), wake)
+        Wait::new(now + self.outage_backoff().jittered(trouble.deferrals, self.random.f64()), wake)
     }
 
     /// Records the loss of a worker. That is no sign of an outage, so it causes neither a backoff nor a throttle.
@@ -219,7 +203,8 @@ impl RetryState {
     }
 
     /// Records a failure, and returns the backoff.
-    pub fn on_failure(&mut self, trouble: &mut Trouble, failure: Failure, task: &TaskPolicy, now: Instant) -> Wait {
+    pub fn on_failure(&mut self, trouble: &mut Trouble, failure: Failure, task: Task<'_>, now: Instant) -> Wait {
+        let Task { topic, policy: task } = task;
         trouble.suspicion.failures = trouble.suspicion.failures.saturating_add(1);
         trouble.attempts = trouble.attempts.saturating_add(failure.is_attempt.into());
         trouble.uncounted = if failure.is_attempt { 0 } else { trouble.uncounted.saturating_add(1) };
@@ -231,19 +216,17 @@ impl RetryState {
         };
         // A task with its own attempts is not spared in an outage, so its failures slow nothing down.
         let may_be_outage = task.attempts.is_none() || !failure.is_attempt;
-        if may_be_outage {
-            self.miss();
-        }
         note_evidence(trouble, failure.has_evidence, now);
         let is_first = trouble.suspicion.failures == 1;
         self.isolate(trouble);
         if failure.is_outage {
-            // The consumer fails at everything, so one message is resent per maximum backoff.
-            let until = now + self.outage_delay(u32::MAX);
             self.suspect_batch = 1;
-            self.throttle = Some(Throttle { until, call: None });
-        } else if may_be_outage && (is_first || !(failure.is_attempt || failure.has_evidence)) {
-            self.extend_streak(now);
+        }
+        if may_be_outage {
+            let has_no_cause = is_first || !(failure.is_attempt || failure.has_evidence);
+            let own = Sign::of(failure.is_outage, has_no_cause || failure.is_spared);
+            let common = if topic.is_some() { Sign::of(false, has_no_cause) } else { own };
+            self.miss(common, topic.map(|topic| (topic, own)), now);
         }
         // A task may set only one of the two limits, which then moves the other.
         let min = task.retry_min.unwrap_or(self.min.min(task.retry_max.unwrap_or(Duration::MAX)));
@@ -253,14 +236,20 @@ impl RetryState {
         let delay = if trouble.attempts == trouble.suspicion.failures {
             Duration::ZERO
         } else {
-            Backoff::new(min, max.min(MAX_OUTAGE_DELAY)).jittered(trouble.suspicion.failures, self.random.f64())
+            let longest = MAX_OUTAGE_DELAY.max(task.retry_min.unwrap_or_default());
+            Backoff::new(min, max.min(longest)).jittered(trouble.suspicion.failures, self.random.f64())
         };
         if failure.is_attempt {
             let backoff = Backoff::new(min, max).jittered(trouble.attempts, self.random.f64());
             return Wait::new(now + backoff.max(delay), Wake::default());
         }
-        let wake = Wake::default().with(Cause::NewEndpoint, true).with(Cause::Reroute, true);
-        Wait::new(now + delay, wake.with(Cause::Recovery, !is_first && !failure.has_evidence))
+        // A task may need its wait, as for a provider's rate limit.
+        if task.retry_min.is_some() {
+            return Wait::new(now + delay, Wake::default());
+        }
+        let awaits_recovery = !is_first && (failure.is_spared || !failure.has_evidence);
+        let wake = Wake::default().with(Cause::NewEndpoint, true).with(Cause::Reroute, !failure.is_spared);
+        Wait::new(now + delay, wake.with(Cause::Recovery, awaits_recovery))
     }
 
     /// Restarts the search at one message per call.
@@ -276,21 +265,10 @@ impl RetryState {
         }
     }
 
-    fn miss(&mut self) {
-        self.misses = self.misses.saturating_add(1);
+    fn miss(&mut self, sign: Sign, task: Option<(TopicId, Sign)>, now: Instant) {
+        let backoff = self.outage_backoff();
         self.choice = self.random.usize(..);
-    }
-
-    /// The throttle doubles once per period, so that its length follows the duration of an outage and not the traffic during it.
-    fn extend_streak(&mut self, now: Instant) {
-        if self.throttle.is_some_and(|throttle| throttle.until > now) {
-            return;
-        }
-        self.streak = self.streak.saturating_add(1);
-        if let Some(excess) = self.streak.checked_sub(OUTAGE_STREAK) {
-            let until = now + self.outage_delay(excess);
-            self.throttle = Some(Throttle { until, call: None });
-        }
+        self.outages.on_miss(sign, task, |failures| backoff.jittered(failures, self.random.f64()), now);
     }
 }
 

@@ -12,6 +12,7 @@ use super::naming::{Group, LaneId};
 use super::set::Lanes;
 use crate::call::CallId;
 use crate::ids::{Mark, Ordinal};
+use crate::topic_runs::TopicRuns;
 
 /// A job that can outlast its call, so that the checkpoint has to list it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +40,8 @@ pub struct OpenCall {
     pub began: Instant,
     /// The ids of its messages, as ascending ranges.
     pub parts: SmallVec<[(Ordinal, Ordinal); 1]>,
+    /// The topics of its messages, if they were chosen by the tasks of a worker.
+    pub topics: TopicRuns,
     /// Its lanes, each with the id after its last message in the call.
     pub lanes: SmallVec<[(LaneId, Ordinal); 1]>,
     /// The groups of its lanes, in ascending order. It counts as one call of each.
@@ -105,6 +108,7 @@ impl OpenCall {
     /// Leaves it only its first `count` messages. Returns the id of the next one, if it had more.
     pub fn truncate(&mut self, count: u32) -> Option<Ordinal> {
         let limit = self.id_after(count)?;
+        self.topics.truncate(count);
         self.parts.retain_mut(|(first, end)| {
             *end = limit.min(*end);
             first < end

@@ -82,7 +82,8 @@ impl Class {
     pub const ODD: Self = Self(3);
     /// Only in the record: ready, but waiting for a topic or behind many other lanes of its group. To 0.1.3, it is a clean class.
     pub const PARKED: Self = Self(23);
-    /// Ready, after an unsuccessful call that another message has led.
+    /// Ready, after an unsuccessful call that another message has led. A task's job is also here instead of in `FAILED` if it
+    /// holds up others.
     pub const SUSPECT: Self = Self(24);
     /// Ready, after an attempt or a wait that the handler chose.
     pub const RETRY: Self = Self(25);

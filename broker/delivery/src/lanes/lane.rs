@@ -230,6 +230,11 @@ impl Lane {
         self.flight.is_some_and(|to| self.first() < to)
     }
 
+    /// Whether later messages of its key or name wait for the first.
+    pub const fn holds_up_others(&self) -> bool {
+        matches!(self.kind, Kind::Key | Kind::Named) && self.backlog.count() > 1
+    }
+
     pub fn is_isolated(&self) -> bool {
         self.trouble().is_some_and(|trouble| trouble.is_isolated)
     }
@@ -381,6 +386,8 @@ impl Lane {
             Some(wait) => Class::backoff(wait.wake),
             None if paced.is_some() => Class::BACKOFF,
             None if trouble.is_postponed || (trouble.attempts > 0 && trouble.uncounted == 0) => Class::RETRY,
+            // The outage of a single task must not keep the later jobs waiting. See `fail/outage.rs`.
+            None if trouble.is_isolated && self.topic.is_some() && self.holds_up_others() => Class::SUSPECT,
             None if trouble.is_isolated => Class::FAILED,
             None if self.history() != History::Clean => Class::SUSPECT,
             None => clean,

@@ -218,6 +218,8 @@ impl Redrives {
     pub fn wake(&mut self, cause: Cause, ordinary: &mut RetryState) {
         if cause == Cause::NewOptions {
             self.retry = ordinary.fork();
+        } else if cause == Cause::Recovery {
+            self.retry.reset();
         }
         fail::wake_all(&mut self.lanes, cause, &mut self.retry, Poison::ONE_ATTEMPT);
     }

@@ -179,6 +179,11 @@ impl<'a> Details<'a> {
         }
     }
 
+    /// Whether this message is the first of its lane, and later ones have to wait for it.
+    pub fn holds_up_others(&self, id: MessageId) -> bool {
+        self.room.lanes.at(ordinal(id)).is_some_and(|(_, lane)| lane.holds_up_others())
+    }
+
     /// `is_loaded` means that the lanes of the message and its key are in memory if they exist. A doubt counts as "unfinished".
     pub fn message(&self, id: MessageId, message: Option<&StoredMessage<'_>>, is_loaded: bool, now: Instant) -> MessageReport {
         let Room { lanes, record, cursor, .. } = self.room;
@@ -274,7 +279,8 @@ impl<'a> Details<'a> {
         let waiting = waiting.iter().flat_map(|class| lanes.filed(class, 0).filter_map(listed).take(count));
         // Most ready lanes of a group are not filed under their class.
         let ready = || lanes.by_place(0).filter(|(_, lane)| lane.class.is_ready() && lane.flight.is_none());
-        let due = ready().filter(|(_, lane)| Classes::RETRIES.has(lane.class) && lanes.unserved(lane).is_none());
+        let is_retry = |lane: &Lane| Classes::RETRIES.has(lane.class) || lane.is_isolated();
+        let due = ready().filter(|(_, lane)| is_retry(lane) && lanes.unserved(lane).is_none());
         let mut obstacles: Vec<_> = due.filter_map(listed).take(count).chain(waiting).collect();
         let absent = record.map(|record| record.absent().classes()).unwrap_or_default();
         let mut has_more = !absent.and(Classes::SET_BACK).is_empty() || record::has_parked_obstacles(lanes);

@@ -88,7 +88,7 @@ impl Obstacle {
     pub(super) fn without_text(lane: &Lane, retry: &RetryState, now: Instant) -> Option<Self> {
         let setback = lane.setback.as_ref()?;
         let own = setback.wait.map(|wait| wait.until);
-        let until = own.max(retry.throttled_until(lane.class)).filter(|until| *until > now);
+        let until = own.max(retry.outages().throttled_until(lane.topic_id(), lane.class)).filter(|until| *until > now);
         let trouble = setback.trouble.unwrap_or_default();
         let is_busy = trouble.deferrals > 0 && trouble.suspicion.failures == 0;
         let is_deferred = lane.history() == History::Deferred || trouble.is_postponed || is_busy;

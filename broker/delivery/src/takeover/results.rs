@@ -125,6 +125,6 @@ impl Results {
         let has_evidence = self.consumed_to > first;
         let task = task.unwrap_or_default();
         let is_attempt = task.attempts.is_some() || !scope.poison.is_last(result.attempt) || (is_to_blame && has_evidence);
-        Ok((Reply::Failed(Failure { is_attempt, has_evidence, is_outage: false, is_crash: false }), task))
+        Ok((Reply::Failed(Failure { is_attempt, has_evidence, is_outage: false, is_spared: false, is_crash: false }), task))
     }
 }

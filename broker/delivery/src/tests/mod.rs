@@ -35,7 +35,8 @@ use super::*;
 /// A prime, so that the checks of a large workload follow every kind of input.
 const SPARSE_CHECKS: usize = 997;
 const ORDERINGS: [Ordering; 3] = [Ordering::Partition, Ordering::Key, Ordering::None];
-const FAILED: Reply = Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_crash: false });
+const FAILED: Reply =
+    Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_spared: false, is_crash: false });
 
 fn id(n: i64) -> MessageId {
     MessageId::new(n, 0)
@@ -168,7 +169,8 @@ fn the_neighbours_of_poison_are_handled_at_most_three_times_on_average() {
 
 #[test]
 fn a_message_that_crashes_its_consumer_is_alone_after_two_crashes() {
-    let crash = Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_crash: true });
+    let crash =
+        Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_spared: false, is_crash: true });
     for ordering in ORDERINGS {
         for poison in [2, 63, 100, 127, 200] {
             let mut fixture = Fixture::new(ordering, 200, 200);
@@ -395,7 +397,7 @@ fn nothing_shortens_the_wait_that_a_handler_has_chosen() {
         let mut fixture = Fixture::new(ordering, 10, 2);
         let wait = Duration::from_secs(600);
         fixture.drain(|ids| if ids[0] == id(1) { Reply::Deferred(wait) } else { Reply::All });
-        for event in [Event::Recovered, Event::Rerouted, endpoints_are(&["new"])] {
+        for event in [Event::Recovered(None), Event::Rerouted, endpoints_are(&["new"])] {
             fixture.delivery.handle(event, fixture.now);
         }
         fixture.delivery.handle_with(

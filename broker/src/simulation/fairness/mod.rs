@@ -7,6 +7,7 @@ mod bound;
 mod cases;
 mod ideal;
 mod idle;
+mod outages;
 mod random;
 mod receiver;
 mod scene;

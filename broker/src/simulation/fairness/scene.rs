@@ -22,9 +22,9 @@ use crate::simulation::history::Label;
 use crate::simulation::world::host::Host;
 
 /// The consumers have attached after this long, and the partitions have given them their 3 s to name running jobs.
-const WARM_UP: Duration = Duration::from_secs(5);
+pub(super) const WARM_UP: Duration = Duration::from_secs(5);
 /// The hosts before this one are left to the brokers.
-const FIRST_HOST: u8 = 10;
+pub(super) const FIRST_HOST: u8 = 10;
 
 /// Returns the workload with the times at which its jobs were put and started. `options` are added to the subscriber's.
 pub(super) async fn run(workload: Workload, options: &[(&str, &str)]) -> Workload {
@@ -62,7 +62,7 @@ fn record_starts(jobs: Arc<Mutex<Vec<Job>>>, began: Instant) -> Handler {
     })
 }
 
-async fn subscribe(client: &RpcClient, workload: &Workload, options: &[(&str, &str)]) {
+pub(super) async fn subscribe(client: &RpcClient, workload: &Workload, options: &[(&str, &str)]) {
     let partitions = Some(workload.partitions.into());
     let spec = TQueueSpec { name: Some("q".into()), partitions, ttl_seconds: Some(86_400), ..Default::default() };
     client.call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await.unwrap();
@@ -99,12 +99,12 @@ fn start_consumers(cluster: &Cluster, workload: &Workload, handler: &Handler) ->
     }
 }
 
-fn topic(task: usize) -> Vec<u8> {
+pub(super) fn topic(task: usize) -> Vec<u8> {
     format!("task-{task}").into_bytes()
 }
 
 /// Puts a burst into all its partitions at once, through a client for each. Its jobs are numbered from `first`.
-async fn put(clients: &[RpcClient], first: usize, burst: &[Job]) {
+pub(super) async fn put(clients: &[RpcClient], first: usize, burst: &[Job]) {
     let partitions = u16::try_from(clients.len()).unwrap();
     let mut batches = BTreeMap::<i16, Vec<TMessage>>::new();
     for (number, job) in (first..).zip(burst) {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use hqueue_delivery::{CallId, Epoch, Request, Suspicion, TaskList, TaskPolicy, TopicId};
+use hqueue_delivery::{CallId, Epoch, Request, Suspicion, TaskList, TaskPolicy, TopicId, TopicRuns};
 use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
@@ -38,6 +38,8 @@ pub struct Batch {
     pub tally: CallTally,
     /// Set under key ordering.
     pub counted: Option<CountedCall>,
+    /// The tasks of its messages. Empty if its consumer has none, or it was adopted.
+    tasks: TopicRuns,
     bodies: Option<Arc<Bodies>>,
     ids: Vec<MessageId>,
     /// Once the bodies are freed: each message whose topic differs from that of the one before it.
@@ -67,6 +69,7 @@ impl Batch {
             may_have_run,
             task: None,
             exchange: Exchange::default(),
+            tasks: topics.clone(),
             tally: CallTally::new(topics),
             counted: None,
             bodies,
@@ -95,6 +98,7 @@ impl Batch {
             may_have_run: true,
             task: None,
             exchange: Exchange::default(),
+            tasks: TopicRuns::default(),
             tally: CallTally::default(),
             counted: None,
             bodies: None,
@@ -118,6 +122,17 @@ impl Batch {
     /// Its task's number of attempts, toward which every error and timeout counts.
     pub fn own_attempts(&self) -> Option<u32> {
         self.task?.attempts
+    }
+
+    /// The task of its first message, if its worker has declared that.
+    pub fn first_task(&self) -> Option<TopicId> {
+        self.tasks.first().or_else(|| self.task.and_then(|_| self.first_topic_id()))
+    }
+
+    /// The tasks of its first `count` messages. Of an adopted batch, only the first is known.
+    pub fn tasks_of(&self, count: u32) -> impl Iterator<Item = TopicId> {
+        let later = self.tasks.within(0..count).skip(1);
+        self.first_task().into_iter().chain(later.map(|(task, _)| task))
     }
 
     pub fn is_last_attempt(&self, options: &SubscriptionConfig) -> bool {
@@ -144,6 +159,7 @@ impl Batch {
         self.ids = self.free_bodies().get(count as usize..).unwrap_or_default().to_vec();
         self.messages = self.messages.saturating_sub(count);
         self.first = self.ids.first().copied().unwrap_or(self.first);
+        self.tasks.skip(count);
         self.attempts = 0;
         self.suspicion = Suspicion::default();
         if self.task.is_some()

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use hqueue_delivery::TopicId;
+
 use super::batch::Batch;
 use super::context::SenderContext;
 use super::inquiry::Claim;
@@ -46,16 +48,17 @@ pub async fn conclude(
     } else if outcome.is_failure() {
         context.reporter.trouble.on_call_failed(outcome.error().unwrap_or("the endpoint is busy"));
     }
-    let _claim = inquire(context, endpoint, partition, &mut batch, outcome).await;
-    if let Outcome::Consumed(_) = outcome {
-        group.on_consumed(endpoint, active);
+    if let Outcome::Consumed(count) = outcome {
+        group.on_consumed(endpoint, active, batch.tasks_of(*count));
     } else if acknowledged > 0 {
-        group.on_consumed(endpoint, active);
+        group.on_consumed(endpoint, active, batch.tasks_of(acknowledged));
         Arc::clone(source).acknowledge(&mut batch, acknowledged);
     }
-    group.end_call(endpoint, source, active, batch, outcome);
+    let task = if outcome.is_failure() { group.judged_task(&batch) } else { None };
+    let _claim = inquire(context, endpoint, partition, task, &mut batch, outcome).await;
+    group.end_call(endpoint, source, active, batch, task, outcome);
     if outcome.is_failure() {
-        group.on_failed(endpoint, source);
+        group.on_failed(endpoint, source, task);
         context.watch_owners();
     }
     group.review(endpoint);
@@ -66,6 +69,7 @@ async fn inquire<'a>(
     context: &'a SenderContext,
     endpoint: &Endpoint,
     partition: i16,
+    task: Option<TopicId>,
     batch: &mut Batch,
     outcome: &Outcome,
 ) -> Option<Claim<'a>> {
@@ -75,9 +79,9 @@ async fn inquire<'a>(
         _ => matches!(outcome, Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Doubtful { .. }),
     };
     let inquiry = context.inquiry.as_ref()?;
-    if !may_count || endpoint.scheduler().health.has_worked(batch.suspicion.since) {
+    if !may_count || context.group.has_evidence(endpoint, task, batch.suspicion.since) {
         return None;
     }
     batch.free_bodies();
-    Box::pin(inquiry.about((partition, batch.first))).await
+    Some(Box::pin(inquiry.about((partition, batch.first), task)).await)
 }

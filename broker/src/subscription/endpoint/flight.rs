@@ -35,7 +35,7 @@ impl Flight<'_> {
         }
         if consumed > 0 {
             self.batch.tally.age = self.active.trial.started.elapsed();
-            self.context.group.on_consumed(self.endpoint, self.active);
+            self.context.group.on_consumed(self.endpoint, self.active, self.batch.tasks_of(consumed));
             Arc::clone(self.source).acknowledge(self.batch, consumed);
         }
         if kept < self.batch.messages {

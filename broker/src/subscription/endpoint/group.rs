@@ -3,12 +3,14 @@
 //!
 //! Sources are only called after the lock is released.
 
+mod streaks;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use hqueue_delivery::{Event, Reply, Wanted};
+use hqueue_delivery::{Event, Reply, TopicId, Wanted};
 use hqueue_metadata::SubscriptionOptions;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::batch::Batch;
@@ -18,10 +20,10 @@ use super::server::Endpoint;
 use super::shares::CallShares;
 use super::sharing::SharedQueue;
 use super::source::Source;
-use crate::subscription::health::{Case, Evidence, FailureStreak, State, judge};
+use crate::subscription::health::{Case, FailureStreak, State, TaskHealths, judge};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::report::Reporter;
-use crate::subscription::transport::{EndpointSpec, Reach, Takes};
+use crate::subscription::transport::{EndpointSpec, Takes};
 
 /// An endpoint's own ready queue is known by the endpoint's address in memory, which is never this.
 const SHARED_QUEUE: usize = 0;
@@ -40,7 +42,8 @@ struct Inner {
     routes: Routes,
     shared: SharedQueue,
     streak: FailureStreak,
-    /// The partitions that may have an entry in the streak.
+    tasks: TaskHealths,
+    /// The partitions that may have an entry in a streak.
     counted: BTreeMap<i16, Weak<dyn Source>>,
     /// The log says that the subscription is failing.
     is_reported: bool,
@@ -62,6 +65,7 @@ impl EndpointGroup {
                 routes: Routes::default(),
                 shared: SharedQueue::default(),
                 streak: FailureStreak::new(options.max_dead_in_a_row),
+                tasks: TaskHealths::new(options),
                 counted: BTreeMap::new(),
                 is_reported: false,
                 waiting_since: None,
@@ -71,32 +75,6 @@ impl EndpointGroup {
         }
     }
 
-    pub fn reconfigure(&self, options: &SubscriptionOptions) {
-        self.with_streak(|streak| streak.set_limit(options.max_dead_in_a_row));
-    }
-
-    /// Continues a streak that was stored with a partition's checkpoint.
-    pub fn restore(&self, source: &Arc<dyn Source>, dead_in_a_row: u32) {
-        let mut inner = self.inner.lock();
-        inner.streak.restore(source.partition(), dead_in_a_row, Instant::now());
-        inner.counted.insert(source.partition(), Arc::downgrade(source));
-        inner.waiting_since.get_or_insert_with(Instant::now);
-        let endpoint = inner.routes.of(source.partition());
-        let address = endpoint.map(|endpoint| Arc::clone(&endpoint.address)).unwrap_or_default();
-        inner.waiting.insert(source.partition(), (Arc::downgrade(source), address));
-    }
-
-    /// The number that is stored with a partition's checkpoint.
-    pub fn dead_in_a_row(&self, partition: i16) -> u32 {
-        self.inner.lock().streak.dead_in(partition)
-    }
-
-    /// Leaves a partition's count to its next owner.
-    pub fn forget(&self, partition: i16) {
-        self.with_streak(|streak| streak.forget(partition));
-        self.inner.lock().counted.remove(&partition);
-    }
-
     pub fn endpoints(&self) -> Vec<Arc<Endpoint>> {
         self.inner.lock().routes.endpoints().cloned().collect()
     }
@@ -104,102 +82,6 @@ impl EndpointGroup {
     /// The endpoint that serves a partition now.
     pub fn route(&self, partition: i16) -> Option<Arc<Endpoint>> {
         self.inner.lock().routes.of(partition).cloned()
-    }
-
-    /// Dead-lettering is suspended.
-    pub fn is_failing(&self) -> bool {
-        self.inner.lock().streak.is_failing()
-    }
-
-    /// Changes the streak, and logs if the subscription has started failing.
-    pub(super) fn with_streak<T>(&self, change: impl FnOnce(&mut FailureStreak) -> T) -> T {
-        let mut inner = self.inner.lock();
-        let result = change(&mut inner.streak);
-        let is_failing = inner.streak.is_failing();
-        let dead_letters = inner.streak.dead();
-        if !std::mem::replace(&mut inner.is_reported, is_failing) && is_failing {
-            let reason = self.reporter.last_logged_error();
-            tracing::warn!(
-                queue = self.reporter.queue,
-                subscriber = self.reporter.name,
-                dead_letters,
-                event = "subscription_failing",
-                "failing: so many dead letters in a row that dead-lettering is suspended until a message is consumed; last error: {reason}"
-            );
-        }
-        store_counts(inner);
-        result
-    }
-
-    /// Frees the places in the streak of the messages that will not be sent again.
-    fn prune(&self, _failure: &MutexGuard<'_, ()>) {
-        let inner = self.inner.lock();
-        let charged: Vec<_> =
-            inner.streak.charged().filter_map(|place| Some((place, inner.counted.get(&place.0)?.upgrade()?))).collect();
-        drop(inner);
-        for (place, _) in charged.iter().filter(|((_, id), source)| !source.is_pending(*id)) {
-            self.inner.lock().streak.release(*place);
-        }
-    }
-
-    /// Starts a new count of dead letters in the whole cluster, because an operator has dealt with the failures.
-    pub fn end_streak(&self) {
-        self.with_streak(|streak| streak.on_success(Instant::now()));
-    }
-
-    /// A partition's checkpoint was moved by a seek, by hand or by a pull consumer.
-    pub fn on_moved(&self) {
-        self.end_streak();
-    }
-
-    /// What this broker can tell the others. An attached consumer has another address on each broker, so it is left out.
-    pub fn evidence(&self) -> Evidence {
-        self.prune(&self.failure.lock());
-        let inner = self.inner.lock();
-        let now = Instant::now();
-        let shared = inner.routes.endpoints().filter(|endpoint| !matches!(endpoint.spec.reach, Reach::Attached));
-        let accepted =
-            shared.filter_map(|endpoint| Some((endpoint.spec.address.clone(), now - endpoint.scheduler().health.accepted()?)));
-        inner.streak.evidence(accepted.collect(), now)
-    }
-
-    /// Applies what the other brokers have answered to a question that was sent at `asked`.
-    pub(super) fn learn(&self, answers: &[(Arc<str>, Option<Evidence>)], asked: Instant) {
-        let mut inner = self.inner.lock();
-        for endpoint in inner.routes.endpoints() {
-            let ages = answers.iter().filter_map(|(_, answer)| answer.as_ref()?.accepted.get(&endpoint.spec.address));
-            if let Some(at) = ages.min().and_then(|age| asked.checked_sub(*age)) {
-                endpoint.scheduler().health.on_accepted(at);
-            }
-        }
-        inner.streak.learn(answers, asked..Instant::now());
-        if inner.streak.last_success() > inner.waiting_since {
-            self.recover(inner);
-        } else {
-            store_counts(inner);
-        }
-    }
-
-    /// Whether a call has failed since the last success.
-    pub(super) fn is_waiting(&self) -> bool {
-        self.inner.lock().waiting_since.is_some()
-    }
-
-    /// Tells the waiting partitions of a success.
-    fn recover(&self, mut inner: MutexGuard<'_, Inner>) {
-        if inner.waiting_since.take().is_none() {
-            return store_counts(inner);
-        }
-        let has_recovered = !inner.streak.is_failing() && std::mem::take(&mut inner.is_reported);
-        let waiting = std::mem::take(&mut inner.waiting);
-        store_counts(inner);
-        for source in waiting.values().filter_map(|(source, _)| source.upgrade()) {
-            source.notify(Event::Recovered);
-        }
-        if has_recovered {
-            let Reporter { queue, name: subscriber, .. } = &*self.reporter;
-            tracing::info!(queue, subscriber, "subscription recovered: a message was consumed");
-        }
     }
 
     /// Ends every backoff and streak of failures.
@@ -218,7 +100,8 @@ impl EndpointGroup {
         partitions: i16,
         create: impl Fn(EndpointSpec) -> Arc<Endpoint>,
     ) -> Option<Vec<Arc<Endpoint>>> {
-        let Inner { routes, serial_calls, .. } = &mut *self.inner.lock();
+        let Inner { routes, serial_calls, tasks, .. } = &mut *self.inner.lock();
+        tasks.retain(|task| routes.endpoints().filter_map(|endpoint| endpoint.tasks()).any(|list| list.contains_key(&task)));
         routes.update(specs, partitions, |spec| {
             let endpoint = create(spec);
             endpoint.scheduler().health.continue_serial(std::mem::take(serial_calls));
@@ -272,14 +155,18 @@ impl EndpointGroup {
     }
 
     /// Records that a call has consumed messages, and wakes the partitions that were waiting for that.
-    pub(super) fn on_consumed(&self, endpoint: &Arc<Endpoint>, active: &ActiveCall) {
+    pub(super) fn on_consumed(&self, endpoint: &Arc<Endpoint>, active: &ActiveCall, tasks: impl Iterator<Item = TopicId>) {
         let Reporter { queue, name: subscriber, .. } = &*self.reporter;
         let mut inner = self.inner.lock();
         let mut scheduler = endpoint.scheduler();
         let was_reported = std::mem::take(&mut scheduler.is_reported);
         scheduler.health.on_consumed(active.trial);
         drop(scheduler);
-        inner.streak.on_success(Instant::now());
+        let now = Instant::now();
+        inner.streak.on_success(now);
+        for task in tasks {
+            inner.tasks.update(task, |health| health.on_consumed(active.trial.started, now));
+        }
         self.recover(inner);
         if was_reported {
             tracing::info!(queue, subscriber, endpoint = &*endpoint.address, "endpoint recovered");
@@ -293,6 +180,7 @@ impl EndpointGroup {
         source: &Arc<dyn Source>,
         active: &ActiveCall,
         mut batch: Batch,
+        task: Option<TopicId>,
         outcome: &Outcome,
     ) {
         let place = (source.partition(), batch.first);
@@ -300,25 +188,31 @@ impl EndpointGroup {
         if let Some(failure) = &failure {
             // Only `Busy` can come without a reason.
             endpoint.note_error(outcome.error().unwrap_or("it is busy"));
-            let mut inner = self.inner.lock();
-            inner.counted.insert(place.0, Arc::downgrade(source));
-            if !inner.streak.has_room(Instant::now()) {
-                drop(inner);
-                self.prune(failure);
-            }
+            self.make_room(source, task, failure);
         }
-        let reply = self.judge(endpoint, place.0, active, &batch, outcome);
+        let reply = self.judge(endpoint, &**source, active, &batch, task, outcome);
         batch.counted = None;
         endpoint.scheduler().end_task();
         // A task that has asked for its dead letters must not suspend those of the others.
         let is_in_streak = batch.own_attempts().is_none();
+        let named_task = task.and_then(|task| Some((task, batch.first_topic()?)));
         if Arc::clone(source).complete(batch, outcome, reply) && is_in_streak {
-            self.with_streak(|streak| streak.on_dead_letter(place));
+            self.count_dead_letter(place, named_task);
         }
     }
 
-    fn judge(&self, endpoint: &Arc<Endpoint>, partition: i16, active: &ActiveCall, batch: &Batch, outcome: &Outcome) -> Reply {
-        let mut inner = self.inner.lock();
+    fn judge(
+        &self,
+        endpoint: &Arc<Endpoint>,
+        source: &dyn Source,
+        active: &ActiveCall,
+        batch: &Batch,
+        task: Option<TopicId>,
+        outcome: &Outcome,
+    ) -> Reply {
+        let partition = source.partition();
+        let holds_up_others = task.is_some() && source.holds_up_others(batch.first);
+        let inner = &mut *self.inner.lock();
         let has_substitute =
             !matches!(outcome, Outcome::Consumed(_)) && inner.routes.has_substitute(partition, batch.first_topic_id(), endpoint);
         let scheduler = &mut *endpoint.scheduler();
@@ -332,9 +226,14 @@ impl EndpointGroup {
             was_apart: active.is_apart,
             has_substitute,
             always_counts: batch.own_attempts().is_some(),
+            holds_up_others,
             waiting: scheduler.ready.len(),
         };
-        let reply = judge(case, &mut scheduler.health, &mut inner.streak, Instant::now());
+        let now = Instant::now();
+        let reply = match task {
+            Some(task) => inner.tasks.update(task, |task| judge(case, &mut scheduler.health, &mut inner.streak, Some(task), now)),
+            None => judge(case, &mut scheduler.health, &mut inner.streak, None, now),
+        };
         if matches!(outcome, Outcome::Doubtful { doubt, .. } if !doubt.has_timed_out) && endpoint.spec.registration != 0 {
             inner.serial_calls = scheduler.health.serial_calls();
         }
@@ -342,8 +241,11 @@ impl EndpointGroup {
     }
 
     /// Records that a source waits for a retry.
-    pub(super) fn on_failed(&self, endpoint: &Endpoint, source: &Arc<dyn Source>) {
+    pub(super) fn on_failed(&self, endpoint: &Endpoint, source: &Arc<dyn Source>, task: Option<TopicId>) {
         let mut inner = self.inner.lock();
+        if let Some(task) = task {
+            inner.tasks.update(task, |health| health.on_failed(source.partition(), Instant::now()));
+        }
         inner.waiting.insert(source.partition(), (Arc::downgrade(source), Arc::clone(&endpoint.address)));
         inner.waiting_since.get_or_insert_with(Instant::now);
     }
@@ -404,15 +306,5 @@ impl EndpointGroup {
         for source in waiting {
             source.notify(Event::Rerouted);
         }
-    }
-}
-
-/// Releases the lock, and has the partitions whose dead letters in a row have changed write their checkpoints.
-fn store_counts(mut inner: MutexGuard<'_, Inner>) {
-    let changed = inner.streak.take_changed();
-    let sources: Vec<_> = changed.iter().filter_map(|partition| inner.counted.get(partition)?.upgrade()).collect();
-    drop(inner);
-    for source in sources {
-        source.store_checkpoint();
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_coordination::BoxFuture;
+use hqueue_delivery::TopicId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -49,11 +50,22 @@ pub struct Inquiry {
 
 /// Keeps other brokers from taking a place in the [`FailureStreak`] until a failure has been judged.
 #[derive(Debug)]
-pub(super) struct Claim<'a>(&'a EndpointGroup);
+pub(super) struct Claim<'a> {
+    group: &'a EndpointGroup,
+    /// It has a claim in the subscriber's streak.
+    is_common: bool,
+    /// It has one in the streak of this task.
+    task: Option<TopicId>,
+}
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.0.with_streak(FailureStreak::end_claim);
+        if self.is_common {
+            self.group.with_streak(FailureStreak::end_claim);
+        }
+        if let Some(task) = self.task {
+            self.group.with_task_streak(task, FailureStreak::end_claim);
+        }
     }
 }
 
@@ -63,8 +75,12 @@ impl Inquiry {
     }
 
     /// Collects what is needed to judge a failure of this message.
-    pub(super) async fn about(&self, place: Place) -> Option<Claim<'_>> {
-        let claim = self.group.with_streak(|streak| streak.claim(place)).then(|| Claim(&self.group));
+    pub(super) async fn about(&self, place: Place, task: Option<TopicId>) -> Claim<'_> {
+        let claim = Claim {
+            group: &self.group,
+            is_common: self.group.with_streak(|streak| streak.claim(place)),
+            task: task.filter(|task| self.group.with_task_streak(*task, |streak| streak.claim(place))),
+        };
         self.ask().await;
         claim
     }

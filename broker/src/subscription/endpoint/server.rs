@@ -147,6 +147,12 @@ impl Endpoint {
         health.needs_ping() && health.is_failing()
     }
 
+    /// Whether a message that waits for it is only waiting for its turn. A worker's heartbeats show that even while its jobs fail.
+    pub fn is_answering(&self) -> bool {
+        let worst = if self.worker.is_some() { State::Suspect } else { State::Healthy };
+        self.state() <= worst && !self.is_unreachable()
+    }
+
     pub(super) fn note_error(&self, error: &str) {
         *self.last_error.lock() = Some(LastError { text: error.to_owned(), at: Moment::now() });
     }

@@ -85,6 +85,9 @@ pub trait Source: Debug + Send + Sync {
     /// Whether a message that has failed may be sent again.
     fn is_pending(&self, id: MessageId) -> bool;
 
+    /// Whether later messages of its key or name wait for this one.
+    fn holds_up_others(&self, id: MessageId) -> bool;
+
     /// Asks for a write of the checkpoint, which includes the partition's dead letters in a row.
     fn store_checkpoint(self: Arc<Self>);
 

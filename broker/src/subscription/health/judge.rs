@@ -6,6 +6,9 @@
 //! - it is the handler's own error, and few other messages have been charged without evidence (`streak.rs`), or
 //! - it is an error or a timeout of a task that sets its own number of attempts.
 //!
+//! The success of one task must not condemn the backlog of another. So the first two rules apply to a job once more, with the evidence
+//! and the streak of its task (`tasks.rs`), unless later jobs are waiting behind it.
+//!
 //! A crash counts only if no other suspect was running in that consumer. A message whose failure does not count is still retried.
 
 use std::time::Duration;
@@ -15,6 +18,7 @@ use tokio::time::Instant;
 
 use super::state::{Health, State, Trial};
 use super::streak::{FailureStreak, Place};
+use super::tasks::TaskHealth;
 use crate::subscription::outcome::{Doubt, Outcome};
 
 /// After [`Outcome::Gone`], calls wait this long for the pause to take effect.
@@ -34,16 +38,24 @@ pub struct Case<'a> {
     pub has_substitute: bool,
     /// Its task has attempts of its own, toward which every error and timeout counts.
     pub always_counts: bool,
+    /// Later jobs wait for the first message.
+    pub holds_up_others: bool,
     /// The length of the endpoint's ready queue.
     pub waiting: usize,
 }
 
 /// Also updates the endpoint's health.
-pub fn judge(case: Case<'_>, health: &mut Health, streak: &mut FailureStreak, now: Instant) -> Reply {
+pub fn judge(
+    case: Case<'_>,
+    health: &mut Health,
+    streak: &mut FailureStreak,
+    task: Option<&mut TaskHealth>,
+    now: Instant,
+) -> Reply {
     let has_evidence = health.has_worked(case.suspicion.since);
     let was_failing = health.is_failing();
     let overlapped = health.end(case.trial);
-    let mut judge = Judge { case, health, streak, has_evidence, was_failing, now };
+    let mut judge = Judge { case, health, streak, task, has_evidence, was_failing, now };
     match *case.outcome {
         Outcome::Consumed(count) => judge.works(if count < case.messages { Reply::First(count) } else { Reply::All }),
         Outcome::Rejected(_) => judge.works(Reply::Rejected),
@@ -67,6 +79,7 @@ struct Judge<'a> {
     case: Case<'a>,
     health: &'a mut Health,
     streak: &'a mut FailureStreak,
+    task: Option<&'a mut TaskHealth>,
     /// The endpoint has accepted another message since this one's previous failure.
     has_evidence: bool,
     was_failing: bool,
@@ -98,7 +111,7 @@ impl Judge<'_> {
     fn has_failed(&mut self) -> Reply {
         self.health.on_error(self.case.trial, self.case.first, self.has_evidence, self.now);
         if self.case.always_counts {
-            self.failure(true)
+            Reply::Failed(self.failure(true))
         } else if self.is_excused() {
             self.blame_endpoint()
         } else {
@@ -135,23 +148,39 @@ impl Judge<'_> {
 
     /// The messages back off if they could otherwise return to this endpoint at once.
     fn blame_endpoint(&self) -> Reply {
-        if self.health.fails_over() { Reply::Inconclusive } else { self.failure(false) }
+        if self.health.fails_over() { Reply::Inconclusive } else { Reply::Failed(self.failure(false)) }
     }
 
     /// The failure is an attempt if there is evidence, or if it is the handler's own error and the streak has room.
     fn blame_message(&mut self, is_own_error: bool) -> Reply {
         // A message of another queue or broker may have caused a crash, unless this one was kept apart from all suspects.
         let may_count = self.case.was_apart || !self.case.outcome.is_crash();
-        let is_attempt = may_count && (self.has_evidence || (is_own_error && self.streak.charge(self.case.first, self.now)));
-        self.failure(is_attempt)
+        if !(may_count && (self.has_evidence || (is_own_error && self.streak.admits(self.case.first, self.now)))) {
+            return Reply::Failed(self.failure(false));
+        }
+        if !self.charge_task() && !self.case.holds_up_others {
+            return Reply::Failed(Failure { is_spared: true, ..self.failure(false) });
+        }
+        if !self.has_evidence {
+            self.streak.charge(self.case.first, self.now);
+        }
+        Reply::Failed(self.failure(true))
     }
 
-    fn failure(&self, is_attempt: bool) -> Reply {
-        Reply::Failed(Failure {
+    /// Returns false if the job's task has neither evidence against it nor room in its streak.
+    fn charge_task(&mut self) -> bool {
+        let Some(task) = &mut self.task else { return true };
+        task.has_worked(self.case.suspicion.since) || task.streak.charge(self.case.first, self.now)
+    }
+
+    fn failure(&self, is_attempt: bool) -> Failure {
+        let streak = self.task.as_ref().map_or(&*self.streak, |task| &task.streak);
+        Failure {
             is_attempt,
             has_evidence: self.has_evidence,
-            is_outage: !is_attempt && self.streak.is_failing(),
+            is_outage: !is_attempt && streak.is_failing(),
+            is_spared: false,
             is_crash: self.case.outcome.is_crash(),
-        })
+        }
     }
 }

@@ -4,6 +4,7 @@ mod judge;
 mod policy;
 mod state;
 mod streak;
+mod tasks;
 #[cfg(test)]
 mod tests;
 
@@ -11,3 +12,4 @@ pub use judge::{Case, judge};
 pub use policy::HealthPolicy;
 pub use state::{Health, State, Trial};
 pub use streak::{Evidence, FailureStreak, Place};
+pub use tasks::TaskHealths;

@@ -33,6 +33,18 @@ pub struct Evidence {
     charged: u32,
     dead: u32,
     claims: u32,
+    /// Sorted by task. Brokers up to 0.1.4 neither send nor read this.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) tasks: Vec<TaskEvidence>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct TaskEvidence {
+    /// The hash of its name.
+    pub(super) task: u64,
+    /// When any worker last accepted one of its jobs.
+    pub(super) accepted: Option<Duration>,
+    pub(super) streak: Evidence,
 }
 
 /// The latest counts of another broker.
@@ -96,6 +108,16 @@ impl FailureStreak {
     pub fn has_room(&self, now: Instant) -> bool {
         let taken = total(self.others.values().flat_map(|other| [other.charged, other.claims]).chain([self.charged_here()]));
         taken.saturating_add(self.unreported(now)) < self.limit
+    }
+
+    /// Whether [`charge`](Self::charge) would succeed.
+    pub(super) fn admits(&self, place: Place, now: Instant) -> bool {
+        (self.charged.contains(&place) || self.has_room(now)) && !self.is_failing()
+    }
+
+    /// Whether this broker has neither a place nor a claim.
+    pub(super) fn is_empty(&self) -> bool {
+        self.charged_here() == 0 && self.claims == 0
     }
 
     /// Returns false if the limit does not allow this message to be charged.
@@ -181,6 +203,7 @@ impl FailureStreak {
             charged: self.charged_here(),
             dead: total(self.dead.values().copied()),
             claims: self.claims,
+            tasks: Vec::new(),
         }
     }
 

@@ -57,10 +57,11 @@ impl Fixture {
             was_apart,
             has_substitute,
             always_counts: false,
+            holds_up_others: false,
             waiting: 0,
         };
         let now = self.tick();
-        judge(case, &mut self.health, &mut self.streak, now)
+        judge(case, &mut self.health, &mut self.streak, None, now)
     }
 
     fn is_attempt(&mut self, message: i64, since: Option<Instant>, outcome: &Outcome) -> bool {

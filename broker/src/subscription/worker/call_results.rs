@@ -67,7 +67,7 @@ impl CallResults {
             Reply::Rejected => End::Rejected,
             Reply::Deferred(wait) => End::Deferred { ms: wait.as_millis().try_into().unwrap_or(u64::MAX) },
             Reply::Busy { has_evidence } => End::Busy { has_evidence },
-            Reply::Failed(Failure { is_attempt, has_evidence, is_outage, is_crash }) => {
+            Reply::Failed(Failure { is_attempt, has_evidence, is_outage, is_crash, .. }) => {
                 End::Failed { is_attempt, has_evidence, is_outage, is_crash }
             }
             _ => return,
@@ -133,7 +133,7 @@ impl CallEnd {
             End::Deferred { ms } => Reply::Deferred(Duration::from_millis(ms)),
             End::Busy { has_evidence } => Reply::Busy { has_evidence },
             End::Failed { is_attempt, has_evidence, is_outage, is_crash } => {
-                Reply::Failed(Failure { is_attempt, has_evidence, is_outage, is_crash })
+                Reply::Failed(Failure { is_attempt, has_evidence, is_outage, is_spared: false, is_crash })
             }
         }
     }

@@ -46,7 +46,7 @@ impl Checkpointed for SubscriptionWorker {
         drop(state);
         progress.selected = selection::to_store(self, checkpoint);
         // A count that changes after this asks for another write.
-        progress.dead_in_a_row = self.context.group().dead_in_a_row(self.partition());
+        self.context.group().describe_streaks(self.partition(), &mut progress);
         Some(Write { path, checkpoint, progress, is_owned, history: reporter.calls.unstored() })
     }
 

@@ -14,7 +14,6 @@ use super::ahead::{self, Unread};
 use super::host::Host;
 use super::keeper::Keeper;
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::health::State;
 use crate::subscription::outcome::{Redelivered, Unaccepted};
 use crate::subscription::report::Standing;
 
@@ -264,8 +263,7 @@ impl Commands<'_> {
             return true;
         }
         let endpoint = self.0.context.group().route(self.0.partition());
-        endpoint.is_some_and(|endpoint| endpoint.state() == State::Healthy && !endpoint.is_unreachable())
-            || self.0.state.lock().delivery.details().is_redrive_moving()
+        endpoint.is_some_and(|endpoint| endpoint.is_answering()) || self.0.state.lock().delivery.details().is_redrive_moving()
     }
 
     async fn wait_until(&self, deadline: Instant, is_done: impl Fn() -> bool) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Event, Need};
-use hqueue_metadata::{GiveUpAfter, Replayed};
+use hqueue_metadata::{GiveUpAfter, OnPoison, Replayed};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
@@ -56,7 +56,12 @@ pub(super) fn note_replay(context: &WorkerContext, state: &mut WorkerState, posi
 }
 
 fn age_limit(context: &WorkerContext, state: &WorkerState) -> Option<AgeLimit> {
-    let option = context.options().give_up_after();
+    let options = context.options();
+    let option = match options.give_up_after() {
+        // The jobs that a task's outage spares would otherwise expire, where using up their attempts would have kept them.
+        GiveUpAfter::Never if options.on_poison == OnPoison::DeadLetter && context.group().spares_jobs() => GiveUpAfter::Ttl,
+        option => option,
+    };
     if option == GiveUpAfter::Never || !context.can_dead_letter() {
         return None;
     }

@@ -171,6 +171,9 @@ impl Source for SubscriptionWorker {
             state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
             let event = Event::Completed { call, reply, error, time_left, task: task.unwrap_or_default() };
             state.handle_with(event, Circumstances::Call(&mut report));
+            if matches!(reply, Reply::Failed(failure) if failure.is_spared) {
+                state.timers.review_give_up();
+            }
             let has_failed = is_attempt && !is_redelivery && matches!(reply, Reply::Failed(_) | Reply::Rejected);
             let after = if has_failed { state.delivery.details().state_of(first) } else { None };
             let is_dead = after == Some(MessageState::DeadLettering) && reply != Reply::Rejected && !state.is_closed;
@@ -200,12 +203,22 @@ impl Source for SubscriptionWorker {
         state.is_closed || state.delivery.details().state_of(id).is_some_and(|state| state != MessageState::DeadLettering)
     }
 
+    fn holds_up_others(&self, id: MessageId) -> bool {
+        self.state.lock().delivery.details().holds_up_others(id)
+    }
+
     fn store_checkpoint(self: Arc<Self>) {
         self.update(|state| state.checkpoint.touch());
     }
 
     fn notify(self: Arc<Self>, event: Event<'_>) {
-        self.handle(event);
+        self.update(|state| {
+            if matches!(event, Event::Recovered(_)) {
+                // A task that is still failing may now be failing alone.
+                state.timers.review_give_up();
+            }
+            state.handle(event);
+        });
     }
 }
 
@@ -219,7 +232,7 @@ const fn tried_once(outcome: &Outcome, exchange: &Exchange, reply: Reply) -> Rep
         // Each message had a request of its own, so the failure is that of the first.
         Outcome::Failed(_) | Outcome::Doubtful { .. } if exchange.single_began.is_some() => Reply::Rejected,
         Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::TooLarge(_) | Outcome::Lost(_) | Outcome::Doubtful { .. } => {
-            Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_crash: false })
+            Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_spared: false, is_crash: false })
         }
         Outcome::Unsent(_) => Reply::Inconclusive,
         _ => reply,

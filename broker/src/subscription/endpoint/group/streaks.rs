@@ -1,0 +1,234 @@
+//! Keeps the streaks of a subscriber and its tasks in step with the partitions, their checkpoints and the other brokers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hqueue_delivery::{Event, TopicId};
+use hqueue_metadata::{Progress, SubscriptionOptions};
+use parking_lot::MutexGuard;
+use tokio::time::Instant;
+
+use super::{Batch, Endpoint, EndpointGroup, Inner, Source};
+use crate::subscription::health::{Evidence, FailureStreak, Place};
+use crate::subscription::report::Reporter;
+use crate::subscription::transport::Reach;
+
+impl EndpointGroup {
+    pub fn reconfigure(&self, options: &SubscriptionOptions) {
+        self.inner.lock().tasks.reconfigure(options);
+        self.with_all_streaks(|streak| streak.set_limit(options.max_dead_in_a_row));
+    }
+
+    /// Continues the streaks that were stored with a partition's checkpoint.
+    pub fn restore(&self, source: &Arc<dyn Source>, dead_in_a_row: u32, dead_by_task: &BTreeMap<u64, u32>) {
+        let mut inner = self.inner.lock();
+        inner.streak.restore(source.partition(), dead_in_a_row, Instant::now());
+        inner.tasks.restore(source.partition(), dead_by_task, Instant::now());
+        inner.counted.insert(source.partition(), Arc::downgrade(source));
+        inner.waiting_since.get_or_insert_with(Instant::now);
+        let endpoint = inner.routes.of(source.partition());
+        let address = endpoint.map(|endpoint| Arc::clone(&endpoint.address)).unwrap_or_default();
+        inner.waiting.insert(source.partition(), (Arc::downgrade(source), address));
+    }
+
+    /// Fills in the numbers that are stored with a partition's checkpoint.
+    pub fn describe_streaks(&self, partition: i16, progress: &mut Progress) {
+        let inner = self.inner.lock();
+        progress.dead_in_a_row = inner.streak.dead_in(partition);
+        progress.dead_by_task = inner.tasks.dead_in(partition);
+    }
+
+    /// Leaves a partition's count to its next owner.
+    pub fn forget(&self, partition: i16) {
+        self.with_all_streaks(|streak| streak.forget(partition));
+        self.inner.lock().counted.remove(&partition);
+    }
+
+    /// Dead-lettering is suspended.
+    pub fn is_failing(&self) -> bool {
+        self.inner.lock().streak.is_failing()
+    }
+
+    /// Changes the streak, and logs if the subscription has started failing.
+    pub fn with_streak<T>(&self, change: impl FnOnce(&mut FailureStreak) -> T) -> T {
+        let mut inner = self.inner.lock();
+        let result = change(&mut inner.streak);
+        let is_failing = inner.streak.is_failing();
+        let dead_letters = inner.streak.dead();
+        if !std::mem::replace(&mut inner.is_reported, is_failing) && is_failing {
+            let reason = self.reporter.last_logged_error();
+            tracing::warn!(
+                queue = self.reporter.queue,
+                subscriber = self.reporter.name,
+                dead_letters,
+                event = "subscription_failing",
+                "failing: so many dead letters in a row that dead-lettering is suspended until a message is consumed; last error: {reason}"
+            );
+        }
+        tell_sources(inner);
+        result
+    }
+
+    pub fn with_task_streak<T>(&self, task: TopicId, change: impl FnOnce(&mut FailureStreak) -> T) -> T {
+        let mut inner = self.inner.lock();
+        let result = inner.tasks.update(task, |health| change(&mut health.streak));
+        tell_sources(inner);
+        result
+    }
+
+    fn with_all_streaks(&self, change: impl Fn(&mut FailureStreak)) {
+        self.inner.lock().tasks.update_streaks(&change);
+        self.with_streak(change);
+    }
+
+    /// The task whose evidence and streak apply to a failure of this batch.
+    pub fn judged_task(&self, batch: &Batch) -> Option<TopicId> {
+        batch.first_task().filter(|_| self.inner.lock().tasks.is_enabled())
+    }
+
+    /// Whether both the endpoint and the task have had a success since this time.
+    pub fn has_evidence(&self, endpoint: &Endpoint, task: Option<TopicId>, since: Option<Instant>) -> bool {
+        let inner = self.inner.lock();
+        let has_task_worked = task.is_none_or(|task| inner.tasks.get(task).is_some_and(|health| health.has_worked(since)));
+        has_task_worked && endpoint.scheduler().health.has_worked(since)
+    }
+
+    /// Whether the jobs of some task wait for the end of its outage, although other tasks succeed.
+    pub fn spares_jobs(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.tasks.spares_jobs(&inner.streak, Instant::now())
+    }
+
+    /// Also logs if the task, which comes with its name, has started failing alone.
+    pub(super) fn count_dead_letter(&self, place: Place, task: Option<(TopicId, Box<str>)>) {
+        self.with_streak(|streak| streak.on_dead_letter(place));
+        let Some((task, name)) = task else { return };
+        let has_reached_limit = self.with_task_streak(task, |streak| {
+            let was_failing = streak.is_failing();
+            streak.on_dead_letter(place);
+            streak.is_failing() && !was_failing
+        });
+        if has_reached_limit && !self.is_failing() {
+            tracing::warn!(
+                queue = self.reporter.queue,
+                subscriber = self.reporter.name,
+                task = &*name,
+                event = "task_outage",
+                "a task has so many dead letters in a row that its other jobs wait until one succeeds"
+            );
+        }
+    }
+
+    /// Prepares the streaks for a failure of this source.
+    pub(super) fn make_room(&self, source: &Arc<dyn Source>, task: Option<TopicId>, failure: &MutexGuard<'_, ()>) {
+        let now = Instant::now();
+        let mut inner = self.inner.lock();
+        inner.counted.insert(source.partition(), Arc::downgrade(source));
+        let own = task.and_then(|task| inner.tasks.get(task)).map(|health| &health.streak);
+        let full = own.into_iter().chain([&inner.streak]).filter(|streak| !streak.has_room(now));
+        let charged = full.flat_map(FailureStreak::charged).collect();
+        self.prune(inner, charged, failure);
+    }
+
+    /// Frees those of these places whose messages will not be sent again.
+    fn prune(&self, inner: MutexGuard<'_, Inner>, places: BTreeSet<Place>, _failure: &MutexGuard<'_, ()>) {
+        let charged: Vec<_> =
+            places.into_iter().filter_map(|place| Some((place, inner.counted.get(&place.0)?.upgrade()?))).collect();
+        drop(inner);
+        for (place, _) in charged.iter().filter(|((_, id), source)| !source.is_pending(*id)) {
+            let mut inner = self.inner.lock();
+            inner.streak.release(*place);
+            inner.tasks.update_streaks(|streak| streak.release(*place));
+        }
+    }
+
+    /// Starts a new count of dead letters in the whole cluster, because an operator has dealt with the failures.
+    pub fn end_streak(&self) {
+        self.with_all_streaks(|streak| streak.on_success(Instant::now()));
+    }
+
+    /// A partition's checkpoint was moved by a seek, by hand or by a pull consumer.
+    pub fn on_moved(&self) {
+        self.end_streak();
+    }
+
+    /// What this broker can tell the others. An attached consumer has another address on each broker, so it is left out.
+    pub fn evidence(&self) -> Evidence {
+        let failure = self.failure.lock();
+        let inner = self.inner.lock();
+        let charged = inner.streak.charged().chain(inner.tasks.charged()).collect();
+        self.prune(inner, charged, &failure);
+        drop(failure);
+        let inner = self.inner.lock();
+        let now = Instant::now();
+        let shared = inner.routes.endpoints().filter(|endpoint| !matches!(endpoint.spec.reach, Reach::Attached));
+        let accepted =
+            shared.filter_map(|endpoint| Some((endpoint.spec.address.clone(), now - endpoint.scheduler().health.accepted()?)));
+        let mut evidence = inner.streak.evidence(accepted.collect(), now);
+        inner.tasks.add_evidence(&mut evidence, now);
+        evidence
+    }
+
+    /// Applies what the other brokers have answered to a question that was sent at `asked`.
+    pub fn learn(&self, answers: &[(Arc<str>, Option<Evidence>)], asked: Instant) {
+        let mut inner = self.inner.lock();
+        for endpoint in inner.routes.endpoints() {
+            let ages = answers.iter().filter_map(|(_, answer)| answer.as_ref()?.accepted.get(&endpoint.spec.address));
+            if let Some(at) = ages.min().and_then(|age| asked.checked_sub(*age)) {
+                endpoint.scheduler().health.on_accepted(at);
+            }
+        }
+        let during = asked..Instant::now();
+        inner.tasks.learn(answers, &during);
+        inner.streak.learn(answers, during);
+        if inner.streak.last_success() > inner.waiting_since {
+            self.recover(inner);
+        } else {
+            tell_sources(inner);
+        }
+    }
+
+    /// Whether a call has failed since the last success of the subscriber, or of its task.
+    pub fn is_waiting(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.waiting_since.is_some() || inner.tasks.is_waiting()
+    }
+
+    /// Tells the waiting partitions of a success.
+    pub(super) fn recover(&self, mut inner: MutexGuard<'_, Inner>) {
+        if inner.waiting_since.take().is_none() {
+            return tell_sources(inner);
+        }
+        let has_recovered = !inner.streak.is_failing() && std::mem::take(&mut inner.is_reported);
+        let waiting = std::mem::take(&mut inner.waiting);
+        tell_sources(inner);
+        for source in waiting.values().filter_map(|(source, _)| source.upgrade()) {
+            source.notify(Event::Recovered(None));
+        }
+        if has_recovered {
+            let Reporter { queue, name: subscriber, .. } = &*self.reporter;
+            tracing::info!(queue, subscriber, "subscription recovered: a message was consumed");
+        }
+    }
+}
+
+/// Releases the lock. Then the partitions whose dead letters in a row have changed write their checkpoints, and those whose tasks
+/// have recovered retry.
+fn tell_sources(mut inner: MutexGuard<'_, Inner>) {
+    let counts = inner.streak.take_changed();
+    let tasks = inner.tasks.take_changes();
+    if counts.is_empty() && tasks.counts.is_empty() && tasks.recoveries.is_empty() {
+        return;
+    }
+    let source_of = |partition: &i16| inner.counted.get(partition)?.upgrade();
+    let changed: Vec<_> = counts.iter().chain(&tasks.counts).filter_map(source_of).collect();
+    let recovered: Vec<_> =
+        tasks.recoveries.iter().filter_map(|(partition, task)| Some((source_of(partition)?, *task))).collect();
+    drop(inner);
+    for source in changed {
+        source.store_checkpoint();
+    }
+    for (source, task) in recovered {
+        source.notify(Event::Recovered(Some(task)));
+    }
+}
