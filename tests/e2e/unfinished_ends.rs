@@ -115,6 +115,18 @@ fn a_damaged_or_missing_table_stops_the_partition_until_a_seek() {
 }
 
 #[test]
+fn a_poll_without_the_table_says_how_many_messages_it_repeats() {
+    let (mut broker, _receiver) = with_record();
+    fs::remove_dir_all(broker.data().join("queues/q/waiting")).unwrap();
+    broker.restart();
+    broker.run(&["set_subscriber", "q", "s", "--no-address"]).text();
+    warning(&broker, "up to 31 finished");
+    let polled = broker.run(&["poll", "q", "--name", "s"]);
+    assert_eq!(polled.text().lines().count(), 31);
+    assert!(polled.err.contains("up to 31 finished"), "{polled:?}");
+}
+
+#[test]
 fn deleting_the_table_with_its_marker_repeats_messages_and_says_so() {
     let (mut broker, receiver) = with_record();
     let uid = fs::read_to_string(broker.data().join("queues/q/uid")).unwrap();

@@ -1,5 +1,6 @@
 //! Passes each event and demand to the parts that it concerns, and moves between the phases.
 
+mod commit;
 mod positions;
 mod waits;
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue::{ErrorCode, Polled, Position, PullConsumer};
+use hqueue::{Admin, ErrorCode, Polled, Position, PullConsumer};
+use tokio::time::timeout;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -17,6 +18,8 @@ use crate::values;
 const LONGEST_WAIT: Duration = Duration::from_secs(365 * 86_400);
 /// So many commits are under way at once.
 const COMMITS: usize = 32;
+/// A status takes milliseconds unless a broker is down, which must not hold up the commit for long.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Fetch one batch of messages, print it and commit the position.
 ///
@@ -55,7 +58,8 @@ pub(crate) struct Poll {
 
 impl Poll {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let queue = self.connection.open().await?.queue(&self.queue)?;
+        let client = self.connection.open().await?;
+        let queue = client.queue(&self.queue)?;
         let consumer = queue.pull_consumer(self.name.as_str())?;
         let polled = self.poll(&consumer).await?;
         let mut out = BufWriter::with_capacity(64 * 1024, io::stdout().lock());
@@ -66,11 +70,26 @@ impl Poll {
         out.flush()?;
         drop(out);
         damage(consumer.damaged()).into_iter().for_each(warn);
+        if !polled.is_empty() {
+            self.warn_about_repeats(&client.admin()).await;
+        }
         if !self.no_commit {
             let commits = polled.fetched.iter().map(|fetched| consumer.commit(fetched.partition, fetched.next));
             stream::iter(commits).buffer_unordered(COMMITS).try_collect::<()>().await?;
         }
         unread(&polled)
+    }
+
+    /// With a damaged record of waiting messages, a poll returns finished ones too. The subscriber's warnings say how many, until a
+    /// commit discards that record.
+    async fn warn_about_repeats(&self, admin: &Admin) {
+        if let Ok(Ok(report)) = timeout(STATUS_TIMEOUT, admin.subscription_report(&self.queue, &self.name)).await
+            && report.status.state == "broken"
+        {
+            for warning in report.warnings {
+                warn(format_args!("polling can repeat finished messages: {warning}"));
+            }
+        }
     }
 
     /// As the library does it, with the name made if it is new.

@@ -1,5 +1,7 @@
 //! The lanes in memory. Every change of a lane goes through [`Lanes`], which keeps the index up to date.
 
+mod commit;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;

@@ -38,6 +38,8 @@ use crate::subscription::{PullCursor, Subscription, SubscriptionState, Subscript
 use crate::wire::{read_id, to_i64, wire_id};
 
 const MAX_MESSAGES: u32 = 100_000;
+/// One read takes up to this many further messages, to make up for those that pushes have finished. That takes about a millisecond.
+const MAX_FINISHED: u32 = 10_000;
 const MAX_WAIT_MS: u64 = 30_000;
 /// A filtered fetch searches at least this long before it returns only its progress.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
@@ -246,21 +248,36 @@ impl Reader {
         let asked_bytes = what.max_bytes.and_then(|bytes| usize::try_from(bytes).ok()).filter(|bytes| *bytes > 0);
         let max_bytes = self.budget.reply_bytes().min(asked_bytes.unwrap_or(usize::MAX));
         let deadline = deadline.max(Instant::now() + SEARCH_TIME);
-        let at_end = loop {
-            let fill = scanner.fill(count, max_bytes)?;
-            // Most of another read would not fit into the reply.
-            if fill != Fill::Cold || (asked_bytes.is_some() && scanner.buffered_bytes() > max_bytes / 2) {
-                break fill == Fill::End;
-            }
-            let (store, cursor) = scanner.where_to_read();
-            let at_end = scanner.accept(store.read_topics(partition, cursor, max_bytes, Arc::clone(&topics)).await?)?;
-            if at_end || interrupt.is_told() || Instant::now() >= deadline {
-                break at_end;
+        let cursor = worker.as_ref().filter(|_| follows_checkpoint && mark.is_none()).map(PullCursor);
+        let finished = match &cursor {
+            Some(cursor) => cursor.finished_from(from).await,
+            None => 0,
+        };
+        let read_count = count + u32::try_from(finished).unwrap_or(u32::MAX).min(MAX_FINISHED);
+        let (mut slices, next, at_end) = loop {
+            let at_end = loop {
+                let fill = scanner.fill(read_count, max_bytes)?;
+                // Most of another read would not fit into the reply.
+                if fill != Fill::Cold || (asked_bytes.is_some() && scanner.buffered_bytes() > max_bytes / 2) {
+                    break fill == Fill::End;
+                }
+                let (store, cursor) = scanner.where_to_read();
+                let at_end = scanner.accept(store.read_topics(partition, cursor, max_bytes, Arc::clone(&topics)).await?)?;
+                if at_end || interrupt.is_told() || Instant::now() >= deadline {
+                    break at_end;
+                }
+            };
+            let slices = scanner.take(read_count, max_bytes)?;
+            let end = scanner.position_after(&slices);
+            let Some(cursor) = cursor.as_ref().filter(|_| finished > 0 && !slices.is_empty()) else {
+                break (slices, end, at_end);
+            };
+            let (slices, next) = cursor.unfinished(slices, count).await.map_err(Refusal::failed)?;
+            if !slices.is_empty() || interrupt.is_told() || Instant::now() >= deadline {
+                break (slices, next.unwrap_or(end), at_end);
             }
         };
-        let mut slices = scanner.take(count, max_bytes)?;
         reservation.attach(&mut slices);
-        let next = scanner.position_after(&slices);
         let damaged = scanner.damage_before(next).map(|(_, messages)| messages).sum();
         if let (Some(worker), Some(checkpoint)) = (&worker, checkpoint) {
             PullCursor(worker).count_unread(checkpoint, scanner.take_missing());

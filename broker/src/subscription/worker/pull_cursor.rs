@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use hqueue_delivery::{Event, LogStart, UnreadLoss};
+use hqueue_delivery::{Event, LogStart, Phase, UnreadLoss};
 use hqueue_metadata::Checkpoint;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
+use hqueue_protocol::wire::WireError;
 
 use super::host::Host;
+use super::keeper;
 use super::subscription_worker::SubscriptionWorker;
+use super::unfinished::Unfinished;
 use crate::partition::MissingCounts;
 use crate::subscription::checkpoint::{Checkpointed, Commit};
 use crate::subscription::report::Mover;
@@ -44,6 +47,37 @@ impl PullCursor<'_> {
     /// Supplies the running number of the message after a commit.
     pub fn note_number(&self, commit: Commit, number: Option<u64>) {
         self.renumber(Checkpoint::at(commit.id), number, 0);
+    }
+
+    /// An upper bound on the messages from this id on that pushes have finished.
+    pub async fn finished_from(&self, from: MessageId) -> u64 {
+        if matches!(self.0.report().phase, Phase::Opening { .. }) {
+            Box::pin(keeper::open(self.0)).await;
+        }
+        let state = self.0.lock();
+        if from <= state.delivery.details().passed() { state.delivery.report().finished } else { 0 }
+    }
+
+    /// The first `count` of these messages that are unfinished, and the id of the next such one.
+    pub async fn unfinished(
+        &self,
+        slices: Vec<StoredSlice>,
+        count: u32,
+    ) -> Result<(Vec<StoredSlice>, Option<MessageId>), WireError> {
+        let mut taken = Vec::new();
+        let mut left = count;
+        for slice in Box::pin(Unfinished::select(self.0, slices)).await? {
+            if left == 0 {
+                return Ok((taken, Some(slice.first)));
+            }
+            let (front, rest) = slice.split_front(left, usize::MAX)?;
+            left -= front.count;
+            taken.push(front);
+            if let Some(rest) = rest {
+                return Ok((taken, Some(rest.first)));
+            }
+        }
+        Ok((taken, None))
     }
 
     /// Notes the result of a fetch, whose messages count as delivered once they are committed.

@@ -361,6 +361,11 @@ impl SubscriptionWorker {
         if from != to.id {
             self.context.note(self.partition, What::Moved { by, from, to: to.id });
         }
+        if by == Mover::Commit && state.delivery.commit(to.id) {
+            state.reading.restart();
+            state.checkpoint.move_to(to, false);
+            return;
+        }
         let report = state.delivery.report();
         if by != Mover::Seek && report.stored_token.is_some() && report.finished > 0 && to.id < report.read_position.id {
             let reason = if by == Mover::Hand { "the checkpoint was edited" } else { "a pull consumer has committed" };

@@ -7,6 +7,7 @@ use hqueue_delivery::{Census, Event, How};
 use hqueue_metadata::Checkpoint;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use hqueue_protocol::wire::WireError;
 use hqueue_storage::store::StoreError;
 use tokio::time::timeout;
 
@@ -85,6 +86,23 @@ impl Unfinished {
         }
         let (unfinished, _) = Self::below(worker, stop).await;
         unfinished.census.split_at(stop).0
+    }
+
+    /// Removes the finished messages from these. They all stay if the record cannot be read.
+    pub(super) async fn select(
+        worker: &Arc<SubscriptionWorker>,
+        slices: Vec<StoredSlice>,
+    ) -> Result<Vec<StoredSlice>, WireError> {
+        let Some(last) = slices.last() else { return Ok(slices) };
+        let (unfinished, _) = Self::below(worker, last.last.successor()).await;
+        if !(unfinished.is_known && unfinished.census.is_complete()) {
+            return Ok(slices);
+        }
+        let mut selected = Vec::new();
+        for slice in slices {
+            selected.extend(slice.runs(|message| unfinished.next_from(message.id) == message.id)?);
+        }
+        Ok(selected)
     }
 
     async fn below(worker: &Arc<SubscriptionWorker>, stop: MessageId) -> (Self, Option<Keeper<'_, SubscriptionWorker>>) {
