@@ -1,4 +1,4 @@
-//! What a subscriber's record says about messages that its filter has passed over.
+//! What a subscriber's record says about messages that it has passed over.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ impl FormerTopics {
     }
 }
 
-/// Messages that a wider filter selects, but that had been passed before it applied.
+/// Messages that the subscriber selects, but that were passed before its filter became wider or before it was added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PassedMessages {
@@ -47,12 +47,15 @@ pub struct PassedMessages {
     from: (i64, i16),
     /// Until when `status` reports them, in milliseconds since the Unix epoch.
     pub until: i64,
+    /// Some of them are jobs that were stored before the subscriber was added.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_earlier_jobs: bool,
 }
 
 impl PassedMessages {
     #[must_use]
     pub fn new(partition: i16, from: MessageId, until: i64) -> Self {
-        Self { partitions: BTreeSet::from([partition]), from: (from.timestamp, from.sequence), until }
+        Self { partitions: BTreeSet::from([partition]), from: (from.timestamp, from.sequence), until, has_earlier_jobs: false }
     }
 
     /// A seek of the partitions to this id delivers them all, and skips no unfinished message.
@@ -64,6 +67,7 @@ impl PassedMessages {
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
         self.partitions.extend(other.partitions);
-        Self { partitions: self.partitions, from: self.from.min(other.from), until: self.until.max(other.until) }
+        self.has_earlier_jobs |= other.has_earlier_jobs;
+        Self { from: self.from.min(other.from), until: self.until.max(other.until), ..self }
     }
 }

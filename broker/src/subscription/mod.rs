@@ -87,7 +87,7 @@ pub use report::{
 pub use report::{AttemptCursor, Doubt, Journal, MAX_TASK_ROWS, StoredPast, TaskRow, keep_newest};
 pub use resumes::ResumeVia;
 pub use status::{Status, SubscriptionState};
-pub use subscription::{Subscription, TASK_SUBSCRIBER};
+pub use subscription::{Subscription, TASK_SUBSCRIBER, is_for_workers};
 pub use transport::{
     AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder, Worker,
 };

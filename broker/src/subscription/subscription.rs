@@ -32,6 +32,11 @@ const RECORD_DELAY: Duration = Duration::from_secs(3);
 pub const TASK_SUBSCRIBER: &str = "tasks";
 const CELERY_SUBSCRIBER: &str = "celery";
 
+/// Whether task or Celery workers use this subscriber. They would create it at the earliest message.
+pub fn is_for_workers(name: &str, record: &SubscriptionRecord) -> bool {
+    [TASK_SUBSCRIBER, CELERY_SUBSCRIBER].contains(&name) && record.addresses.is_empty()
+}
+
 #[derive(Debug)]
 pub struct Subscription {
     queue: QueueParts,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use hqueue::{Position, SubscriberSpec};
+use hqueue::{Admin, Position, SubscriberSpec};
 use hqueue_metadata::{Ordering, SubscriptionConfig, is_webhook};
 
 use super::endpoints::Endpoints;
@@ -38,9 +38,9 @@ pub(crate) struct AddSubscriber {
     partitions: Vec<i16>,
     /// Start a new subscriber here: earliest, latest, a time such as -10m, or an id.
     ///
-    /// With latest, it gets only messages that are put from now on. To move an existing subscriber, use `seek`.
-    #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
-    from: Position,
+    /// With latest, the default, it gets only messages that are put from now on. To move an existing subscriber, use `seek`.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+    from: Option<Position>,
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
@@ -62,6 +62,20 @@ fn check(given: &BTreeMap<String, String>, addresses: &[String]) -> Result<(), F
     Ok(())
 }
 
+/// Prints the warnings of a subscriber for workers that was just added at the default position. They say if it has missed stored jobs.
+pub(super) async fn warn_about_earlier_jobs(admin: &Admin, queue: &str, subscriber: &str) {
+    if !matches!(subscriber, "tasks" | "celery") {
+        return;
+    }
+    let warnings = match admin.subscription_report(queue, subscriber).await {
+        Ok(report) => report.warnings,
+        Err(error) => vec![format!("cannot tell whether it starts after stored jobs: {error}")],
+    };
+    for warning in warnings {
+        warn(format_args!("subscriber {queue}/{subscriber}: {warning}"));
+    }
+}
+
 impl AddSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (topics, filter) = self.filter.read()?;
@@ -73,12 +87,16 @@ impl AddSubscriber {
             addresses: self.endpoints.addresses()?,
             topics,
             partitions: self.partitions,
-            start: Some(self.from),
+            start: self.from,
             options,
         };
         let secrets = self.endpoints.secrets()?;
-        self.connection.open().await?.admin().add_filtered_subscriber(&self.queue, &spec, &filter, &secrets).await?;
+        let admin = self.connection.open().await?.admin();
+        admin.add_filtered_subscriber(&self.queue, &spec, &filter, &secrets).await?;
         done(format_args!("added subscriber {} to queue {}", spec.name, self.queue));
+        if self.from.is_none() {
+            warn_about_earlier_jobs(&admin, &self.queue, &spec.name).await;
+        }
         Ok(())
     }
 }

@@ -14,6 +14,7 @@ use hqueue_protocol::values::boolean;
 use parking_lot::Mutex;
 use serde_json::json;
 
+use super::add_subscriber::warn_about_earlier_jobs;
 use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
 use crate::definitions::{self, QueueEntry, inline, list_schedules, require_schedules};
@@ -63,8 +64,12 @@ impl Apply {
             require_schedules(&admin, name).await?;
         }
         warn_about_case(existing.iter().map(|queue| &queue.name), queues.keys());
-        let applier =
-            Applier { file: &file, connection: &self.connection, idle: Mutex::new(vec![admin]), is_dry_run: self.dry_run };
+        let applier = Applier {
+            file: &file,
+            connection: &self.connection,
+            idle: Mutex::new(vec![admin.clone()]),
+            is_dry_run: self.dry_run,
+        };
 
         let plans = stream::iter(&queues).map(|(name, queue)| applier.call(name, queue, &queue.definition, None));
         let plans: Vec<Applied> = plans.buffered(CONCURRENT_QUEUES).try_collect().await?;
@@ -96,6 +101,11 @@ impl Apply {
             }
             applier.execute(&queues, &plans).await?;
             done(format_args!("applied {}", file.name));
+            for change in changes.iter().filter(|change| change.new && !change.settings.contains_key("from")) {
+                if let Some(subscriber) = &change.subscriber {
+                    warn_about_earlier_jobs(&admin, &change.queue, subscriber).await;
+                }
+            }
         }
         if self.connection.is_json() {
             print_json(&json!({"dry_run": self.dry_run, "changes": changes, "kept": kept}))

@@ -105,7 +105,7 @@ impl Seeks {
         }
     }
 
-    /// Ends the warning about messages that a wider filter has missed in these partitions.
+    /// Ends the warning about messages that a wider filter or a late start has missed in these partitions.
     async fn forget_passed(&self, queue: &Queue, name: &str, partitions: &[i16]) {
         let forget = |record: &mut SubscriberRecord| {
             record.passed.iter_mut().for_each(|passed| passed.partitions.retain(|partition| !partitions.contains(partition)));

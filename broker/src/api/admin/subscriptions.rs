@@ -13,9 +13,9 @@ use super::subscriber_endpoints::SubscriberEndpoints;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::members::registrations::Registrations;
-use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, parse_position};
 use crate::api::subscribers::subscriber_records::{SubscriberRecords, already_exists};
+use crate::api::subscribers::{earlier_jobs, filters};
 use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::memory::limit;
@@ -23,7 +23,7 @@ use crate::peer::SETTLE_TIMEOUT;
 use crate::peer::calls::{Narrowing, ReadEvidence};
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
-use crate::subscription::{Evidence, Subscription};
+use crate::subscription::{Evidence, Subscription, is_for_workers};
 use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,6 +99,12 @@ impl SubscriptionAdmin {
         }
         let _memory = added?;
         self.settle(&queue, &name).await;
+        if spec.start_position.is_none()
+            && is_for_workers(&name, &record)
+            && let Err(refusal) = earlier_jobs::note(&self.broker, &queue, &name, &record.partitions).await
+        {
+            tracing::warn!(queue = %queue.name, subscriber = name, "cannot tell whether it starts after stored jobs: {refusal}");
+        }
         Ok(())
     }
 

@@ -69,8 +69,10 @@ impl Definitions<'_> {
         let record = self.queue(name).await?.ok_or_else(|| Refusal::no_queue(name))?;
         let names = self.subscriber_names(name).await?;
         let read = |subscriber: String| async move {
-            let settings =
-                self.subscriber(name, &subscriber).await?.map(|found| to_raw_value(&exported(found.settings(), of_subscribers)));
+            let settings = self
+                .subscriber(name, &subscriber)
+                .await?
+                .map(|found| to_raw_value(&exported(found.definition(&subscriber), of_subscribers)));
             Ok::<_, Refusal>(settings.transpose().map_err(Refusal::failed)?.map(|settings| (subscriber, settings)))
         };
         let found: Vec<_> = stream::iter(names).map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;

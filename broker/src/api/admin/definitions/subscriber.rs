@@ -20,6 +20,7 @@ use crate::memory::limit;
 use crate::peer::Router;
 use crate::peer::calls::Narrowing;
 use crate::refusal::Refusal;
+use crate::subscription::is_for_workers;
 use crate::webhook::{FixedHeaders, HEADERS_OPTION, Secrets};
 
 /// What is stored about a subscriber.
@@ -48,6 +49,15 @@ impl Subscriber {
     pub(super) fn with_defaults() -> Self {
         let record = SubscriptionRecord { options: SubscriptionConfig::for_new_subscription(), ..Default::default() };
         Self { record, secrets: Some(Secrets::default()), is_from_consumer: false }
+    }
+
+    /// Its settings, and the start position that its workers would give it on another broker.
+    pub(super) fn definition(&self, name: &str) -> Settings {
+        let mut settings = self.settings();
+        if is_for_workers(name, &self.record) {
+            settings.insert("from".to_owned(), json!("earliest"));
+        }
+        settings
     }
 
     pub(super) fn settings(&self) -> Settings {
