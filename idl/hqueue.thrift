@@ -474,6 +474,18 @@ struct TPushResult {
   7: optional string trace
 }
 
+/** A job that has failed, and that its task's expiresMs or skipsMissed has then skipped instead of retrying it. */
+struct TSkippedJob {
+  /** Its id, partition and topic. It has no value and no headers. */
+  1: TMessage message,
+  /** The number of its last attempt, from 1. */
+  2: i32 attempt,
+  /** Why it was skipped, and its last error. */
+  3: string reason,
+  /** The stack trace of that error, if the broker still has it. */
+  4: optional string trace
+}
+
 /** What a broker sends on a stream. A frame without fields is a heartbeat. */
 struct TBrokerFrame {
   1: optional list<TPush> pushes,
@@ -486,7 +498,9 @@ struct TBrokerFrame {
   /** Replaces TAttached.connections. */
   5: optional i32 connections,
   /** The pushIDs of a worker's pushes whose partition has left this broker. The worker lets them run, and names them to the new owner. */
-  6: optional list<i64> moved
+  6: optional list<i64> moved,
+  /** The worker logs each of these as a final failure. It has their tasks, but another worker may have run them. */
+  7: optional list<TSkippedJob> skipped
 }
 
 /** What a consumer sends on a stream. A frame without fields is a heartbeat. */

@@ -2,6 +2,7 @@ package hqueue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -147,6 +148,13 @@ func (w *Worker) logGivenUp(job *worker.Job) {
 	go func() {
 		w.logger().Warn("hqueue: a job was given up", "partition", job.Partition, "id", message.ID.String(), "ran_for", ranFor, "job_id", message.JobID())
 	}()
+}
+
+// logSkipped logs the last failures of jobs that the broker has skipped instead of retrying them.
+func (w *Worker) logSkipped(jobs []wire.SkippedJob) {
+	for _, job := range jobs {
+		w.logFinal(newMessage(&job.Message, job.Partition, job.Attempt), errors.New(job.Reason), job.Trace)
+	}
 }
 
 func (w *Worker) logFailure(job *worker.Job, message *Message, verdict wire.Verdict, err error) {

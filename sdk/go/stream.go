@@ -104,6 +104,9 @@ func (a *attachment) receive(s *stream) error {
 	if err != nil {
 		return err
 	}
+	if len(frame.Skipped) > 0 {
+		go a.logSkipped(frame.Skipped)
+	}
 	a.mutex.Lock()
 	defer a.unlock()
 	a.followConcurrency(frame.Connections)

@@ -64,7 +64,7 @@ impl Message {
     }
 
     /// Reads the `TMessage` at `*at`, in the binary protocol, and moves `at` behind it.
-    fn read(bytes: &Bytes, at: &mut usize) -> Result<Self, WireError> {
+    pub(crate) fn read(bytes: &Bytes, at: &mut usize) -> Result<Self, WireError> {
         let mut message = Self::blank();
         while let Some(field) = Binary::field(bytes, at, 0)? {
             match (field.id, field.kind) {

@@ -76,6 +76,7 @@ kinds! {
     NoSubscriber "no_subscriber" Warning,
     TaskFailing "task_failing" Warning,
     TaskUnknown "task_unknown" Warning,
+    TaskExpired "task_expired" Warning,
     WorkersFull "workers_full" Warning,
     Waiting "waiting" Warning,
     Retrying "retrying" Warning,

@@ -110,6 +110,7 @@ impl Status<'_> {
             (Kind::Settings, reporter.passed_notice.get()),
             (Kind::Settings, reporter.pull_notice.get()),
             (Kind::Storage, reporter.record_notice.get()),
+            (Kind::TaskExpired, reporter.expiry_notice.get()),
             (Kind::Stuck, reporter.trouble.warning()),
         ] {
             all.extend(notice.map(|text| kind.problem(text)));

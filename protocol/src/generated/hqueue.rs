@@ -3746,6 +3746,118 @@ impl Default for TPushResult {
 }
 
 //
+// TSkippedJob
+//
+
+/// A job that has failed, and that its task's expiresMs or skipsMissed has then skipped instead of retrying it.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TSkippedJob {
+  /// Its id, partition and topic. It has no value and no headers.
+  pub message: Option<TMessage>,
+  /// The number of its last attempt, from 1.
+  pub attempt: Option<i32>,
+  /// Why it was skipped, and its last error.
+  pub reason: Option<String>,
+  /// The stack trace of that error, if the broker still has it.
+  pub trace: Option<String>,
+}
+
+impl TSkippedJob {
+  pub fn new<F1, F2, F3, F4>(message: F1, attempt: F2, reason: F3, trace: F4) -> TSkippedJob where F1: Into<Option<TMessage>>, F2: Into<Option<i32>>, F3: Into<Option<String>>, F4: Into<Option<String>> {
+    TSkippedJob {
+      message: message.into(),
+      attempt: attempt.into(),
+      reason: reason.into(),
+      trace: trace.into(),
+    }
+  }
+}
+
+impl TSerializable for TSkippedJob {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TSkippedJob> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<TMessage> = None;
+    let mut f_2: Option<i32> = Some(0);
+    let mut f_3: Option<String> = Some("".to_owned());
+    let mut f_4: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = TMessage::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i32()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TSkippedJob {
+      message: f_1,
+      attempt: f_2,
+      reason: f_3,
+      trace: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TSkippedJob");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.message {
+      o_prot.write_field_begin(&TFieldIdentifier::new("message", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.attempt {
+      o_prot.write_field_begin(&TFieldIdentifier::new("attempt", TType::I32, 2))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.reason {
+      o_prot.write_field_begin(&TFieldIdentifier::new("reason", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.trace {
+      o_prot.write_field_begin(&TFieldIdentifier::new("trace", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TSkippedJob {
+  fn default() -> Self {
+    TSkippedJob{
+      message: None,
+      attempt: Some(0),
+      reason: Some("".to_owned()),
+      trace: Some("".to_owned()),
+    }
+  }
+}
+
+//
 // TBrokerFrame
 //
 
@@ -3763,10 +3875,12 @@ pub struct TBrokerFrame {
   pub connections: Option<i32>,
   /// The pushIDs of a worker's pushes whose partition has left this broker. The worker lets them run, and names them to the new owner.
   pub moved: Option<Vec<i64>>,
+  /// The worker logs each of these as a final failure. It has their tasks, but another worker may have run them.
+  pub skipped: Option<Vec<TSkippedJob>>,
 }
 
 impl TBrokerFrame {
-  pub fn new<F1, F2, F3, F4, F5, F6>(pushes: F1, cancelled: F2, owners: F3, error: F4, connections: F5, moved: F6) -> TBrokerFrame where F1: Into<Option<Vec<TPush>>>, F2: Into<Option<Vec<i64>>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<HQueueError>>, F5: Into<Option<i32>>, F6: Into<Option<Vec<i64>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(pushes: F1, cancelled: F2, owners: F3, error: F4, connections: F5, moved: F6, skipped: F7) -> TBrokerFrame where F1: Into<Option<Vec<TPush>>>, F2: Into<Option<Vec<i64>>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<HQueueError>>, F5: Into<Option<i32>>, F6: Into<Option<Vec<i64>>>, F7: Into<Option<Vec<TSkippedJob>>> {
     TBrokerFrame {
       pushes: pushes.into(),
       cancelled: cancelled.into(),
@@ -3774,6 +3888,7 @@ impl TBrokerFrame {
       error: error.into(),
       connections: connections.into(),
       moved: moved.into(),
+      skipped: skipped.into(),
     }
   }
 }
@@ -3787,6 +3902,7 @@ impl TSerializable for TBrokerFrame {
     let mut f_4: Option<HQueueError> = None;
     let mut f_5: Option<i32> = None;
     let mut f_6: Option<Vec<i64>> = None;
+    let mut f_7: Option<Vec<TSkippedJob>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3842,6 +3958,16 @@ impl TSerializable for TBrokerFrame {
           i_prot.read_list_end()?;
           f_6 = Some(val);
         },
+        7 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TSkippedJob> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_30 = TSkippedJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_30);
+          }
+          i_prot.read_list_end()?;
+          f_7 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3856,6 +3982,7 @@ impl TSerializable for TBrokerFrame {
       error: f_4,
       connections: f_5,
       moved: f_6,
+      skipped: f_7,
     };
     Ok(ret)
   }
@@ -3908,6 +4035,15 @@ impl TSerializable for TBrokerFrame {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.skipped {
+      o_prot.write_field_begin(&TFieldIdentifier::new("skipped", TType::List, 7))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3922,6 +4058,7 @@ impl Default for TBrokerFrame {
       error: None,
       connections: Some(0),
       moved: Some(Vec::new()),
+      skipped: Some(Vec::new()),
     }
   }
 }
@@ -3976,8 +4113,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPushResult> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_30 = TPushResult::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_30);
+            let list_elem_31 = TPushResult::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_31);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3990,8 +4127,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TRunningJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_31 = TRunningJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_31);
+            let list_elem_32 = TRunningJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_32);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -4004,8 +4141,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TFinishedJobs> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_32 = TFinishedJobs::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_32);
+            let list_elem_33 = TFinishedJobs::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_33);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -4169,8 +4306,8 @@ impl TSerializable for TFetch {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_33 = i_prot.read_bytes()?;
-            val.push(list_elem_33);
+            let list_elem_34 = i_prot.read_bytes()?;
+            val.push(list_elem_34);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -4345,8 +4482,8 @@ impl TSerializable for TFetched {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_34 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_34);
+            let list_elem_35 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_35);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4632,9 +4769,9 @@ impl TSerializable for TQueueSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_35 = i_prot.read_string()?;
-            let map_val_36 = i_prot.read_string()?;
-            val.insert(map_key_35, map_val_36);
+            let map_key_36 = i_prot.read_string()?;
+            let map_val_37 = i_prot.read_string()?;
+            val.insert(map_key_36, map_val_37);
           }
           i_prot.read_map_end()?;
           f_4 = Some(val);
@@ -4865,9 +5002,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_37 = i_prot.read_string()?;
-            let map_val_38 = i_prot.read_string()?;
-            val.insert(map_key_37, map_val_38);
+            let map_key_38 = i_prot.read_string()?;
+            let map_val_39 = i_prot.read_string()?;
+            val.insert(map_key_38, map_val_39);
           }
           i_prot.read_map_end()?;
           f_5 = Some(val);
@@ -4880,8 +5017,8 @@ impl TSerializable for TQueueDescription {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_39 = i_prot.read_string()?;
-            val.push(list_elem_39);
+            let list_elem_40 = i_prot.read_string()?;
+            val.push(list_elem_40);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -4902,9 +5039,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_40 = i_prot.read_string()?;
-            let map_val_41 = i_prot.read_string()?;
-            val.insert(map_key_40, map_val_41);
+            let map_key_41 = i_prot.read_string()?;
+            let map_val_42 = i_prot.read_string()?;
+            val.insert(map_key_41, map_val_42);
           }
           i_prot.read_map_end()?;
           f_11 = Some(val);
@@ -5115,8 +5252,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_42 = i_prot.read_string()?;
-            val.push(list_elem_42);
+            let list_elem_43 = i_prot.read_string()?;
+            val.push(list_elem_43);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -5125,8 +5262,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_43 = i_prot.read_bytes()?;
-            val.push(list_elem_43);
+            let list_elem_44 = i_prot.read_bytes()?;
+            val.push(list_elem_44);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -5135,8 +5272,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = i_prot.read_i16()?;
-            val.push(list_elem_44);
+            let list_elem_45 = i_prot.read_i16()?;
+            val.push(list_elem_45);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5149,9 +5286,9 @@ impl TSerializable for TSubscriberSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_45 = i_prot.read_string()?;
-            let map_val_46 = i_prot.read_string()?;
-            val.insert(map_key_45, map_val_46);
+            let map_key_46 = i_prot.read_string()?;
+            let map_val_47 = i_prot.read_string()?;
+            val.insert(map_key_46, map_val_47);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -5160,8 +5297,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = i_prot.read_string()?;
-            val.push(list_elem_47);
+            let list_elem_48 = i_prot.read_string()?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -5803,8 +5940,8 @@ impl TSerializable for TMessageStanding {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCallDetails> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = TCallDetails::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_48);
+            let list_elem_49 = TCallDetails::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_49);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -6057,8 +6194,8 @@ impl TSerializable for TExplanation {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageStanding> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_49 = TMessageStanding::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_49);
+            let list_elem_50 = TMessageStanding::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_50);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -6238,8 +6375,8 @@ impl TSerializable for TAttemptQuery {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_50 = i_prot.read_string()?;
-            val.push(list_elem_50);
+            let list_elem_51 = i_prot.read_string()?;
+            val.push(list_elem_51);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6652,8 +6789,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TAttempt> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = TAttempt::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_51);
+            let list_elem_52 = TAttempt::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6666,8 +6803,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = i_prot.read_string()?;
-            val.push(list_elem_52);
+            let list_elem_53 = i_prot.read_string()?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -7015,8 +7152,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = TJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_53);
+            let list_elem_54 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7025,8 +7162,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = TJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_54);
+            let list_elem_55 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -7043,8 +7180,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = i_prot.read_string()?;
-            val.push(list_elem_55);
+            let list_elem_56 = i_prot.read_string()?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -7773,8 +7910,8 @@ impl TSerializable for TProblem {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = i_prot.read_bytes()?;
-            val.push(list_elem_56);
+            let list_elem_57 = i_prot.read_bytes()?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -8363,8 +8500,8 @@ impl TSerializable for TWorkerStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = i_prot.read_bytes()?;
-            val.push(list_elem_57);
+            let list_elem_58 = i_prot.read_bytes()?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8623,8 +8760,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = i_prot.read_string()?;
-            val.push(list_elem_58);
+            let list_elem_59 = i_prot.read_string()?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -8633,8 +8770,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = i_prot.read_bytes()?;
-            val.push(list_elem_59);
+            let list_elem_60 = i_prot.read_bytes()?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8687,8 +8824,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_60);
+            let list_elem_61 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -8697,8 +8834,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = i_prot.read_string()?;
-            val.push(list_elem_61);
+            let list_elem_62 = i_prot.read_string()?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -8707,8 +8844,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = i_prot.read_bytes()?;
-            val.push(list_elem_62);
+            let list_elem_63 = i_prot.read_bytes()?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -8721,9 +8858,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_63 = i_prot.read_string()?;
-            let map_val_64 = i_prot.read_string()?;
-            val.insert(map_key_63, map_val_64);
+            let map_key_64 = i_prot.read_string()?;
+            let map_val_65 = i_prot.read_string()?;
+            val.insert(map_key_64, map_val_65);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -8736,8 +8873,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = i_prot.read_string()?;
-            val.push(list_elem_65);
+            let list_elem_66 = i_prot.read_string()?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -8746,8 +8883,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_66);
+            let list_elem_67 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -8756,8 +8893,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_67);
+            let list_elem_68 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
@@ -8770,8 +8907,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = i_prot.read_bytes()?;
-            val.push(list_elem_68);
+            let list_elem_69 = i_prot.read_bytes()?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_31 = Some(val);
@@ -8780,8 +8917,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = i_prot.read_i16()?;
-            val.push(list_elem_69);
+            let list_elem_70 = i_prot.read_i16()?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_32 = Some(val);
@@ -8798,8 +8935,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = i_prot.read_bytes()?;
-            val.push(list_elem_70);
+            let list_elem_71 = i_prot.read_bytes()?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_35 = Some(val);
@@ -8808,8 +8945,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_71);
+            let list_elem_72 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_36 = Some(val);
@@ -8822,8 +8959,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TTaskStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TTaskStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_73 = TTaskStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_38 = Some(val);
@@ -8832,8 +8969,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TWorkerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = TWorkerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_73);
+            let list_elem_74 = TWorkerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_39 = Some(val);
@@ -9419,8 +9556,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_74);
+            let list_elem_75 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -9429,8 +9566,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_75);
+            let list_elem_76 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -9439,8 +9576,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = i_prot.read_string()?;
-            val.push(list_elem_76);
+            let list_elem_77 = i_prot.read_string()?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -9457,9 +9594,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_77 = i_prot.read_string()?;
-            let map_val_78 = i_prot.read_i64()?;
-            val.insert(map_key_77, map_val_78);
+            let map_key_78 = i_prot.read_string()?;
+            let map_val_79 = i_prot.read_i64()?;
+            val.insert(map_key_78, map_val_79);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -9468,9 +9605,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_79 = i_prot.read_string()?;
-            let map_val_80 = i_prot.read_i64()?;
-            val.insert(map_key_79, map_val_80);
+            let map_key_80 = i_prot.read_string()?;
+            let map_val_81 = i_prot.read_i64()?;
+            val.insert(map_key_80, map_val_81);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -9483,8 +9620,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_81);
+            let list_elem_82 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_11 = Some(val);
@@ -9886,8 +10023,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_82);
+            let list_elem_83 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -9896,9 +10033,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_83 = i_prot.read_string()?;
-            let map_val_84 = i_prot.read_i64()?;
-            val.insert(map_key_83, map_val_84);
+            let map_key_84 = i_prot.read_string()?;
+            let map_val_85 = i_prot.read_i64()?;
+            val.insert(map_key_84, map_val_85);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -10260,8 +10397,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_85);
+            let list_elem_86 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -10270,8 +10407,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_86);
+            let list_elem_87 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -10284,8 +10421,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = i_prot.read_string()?;
-            val.push(list_elem_87);
+            let list_elem_88 = i_prot.read_string()?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -10298,15 +10435,15 @@ impl TSerializable for TClusterStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_88 = i_prot.read_string()?;
+            let map_key_89 = i_prot.read_string()?;
             let list_ident = i_prot.read_list_begin()?;
-            let mut map_val_89: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            let mut map_val_90: Vec<String> = Vec::with_capacity(list_ident.size as usize);
             for _ in 0..list_ident.size {
-              let list_elem_90 = i_prot.read_string()?;
-              map_val_89.push(list_elem_90);
+              let list_elem_91 = i_prot.read_string()?;
+              map_val_90.push(list_elem_91);
             }
             i_prot.read_list_end()?;
-            val.insert(map_key_88, map_val_89);
+            val.insert(map_key_89, map_val_90);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -10315,8 +10452,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_91);
+            let list_elem_92 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -10325,8 +10462,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_93 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -10578,9 +10715,9 @@ impl TSerializable for TPartialBackup {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_93 = i_prot.read_string()?;
-            let map_val_94 = i_prot.read_string()?;
-            val.insert(map_key_93, map_val_94);
+            let map_key_94 = i_prot.read_string()?;
+            let map_val_95 = i_prot.read_string()?;
+            val.insert(map_key_94, map_val_95);
           }
           i_prot.read_map_end()?;
           f_2 = Some(val);
@@ -10779,8 +10916,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = i_prot.read_i16()?;
-            val.push(list_elem_95);
+            let list_elem_96 = i_prot.read_i16()?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11028,8 +11165,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = i_prot.read_string()?;
-            val.push(list_elem_96);
+            let list_elem_97 = i_prot.read_string()?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11038,8 +11175,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = i_prot.read_bytes()?;
-            val.push(list_elem_97);
+            let list_elem_98 = i_prot.read_bytes()?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11048,9 +11185,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_98 = i_prot.read_string()?;
-            let map_val_99 = i_prot.read_string()?;
-            val.insert(map_key_98, map_val_99);
+            let map_key_99 = i_prot.read_string()?;
+            let map_val_100 = i_prot.read_string()?;
+            val.insert(map_key_99, map_val_100);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -11059,8 +11196,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = i_prot.read_string()?;
-            val.push(list_elem_100);
+            let list_elem_101 = i_prot.read_string()?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -11675,8 +11812,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_101);
+            let list_elem_102 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11685,8 +11822,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_102);
+            let list_elem_103 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11956,8 +12093,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_103);
+            let list_elem_104 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -16055,8 +16192,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_104);
+            let list_elem_105 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16349,8 +16486,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_105);
+            let list_elem_106 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -16606,8 +16743,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_106);
+            let list_elem_107 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -16796,8 +16933,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = i_prot.read_bytes()?;
-            val.push(list_elem_107);
+            let list_elem_108 = i_prot.read_bytes()?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16931,8 +17068,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = i_prot.read_bytes()?;
-            val.push(list_elem_108);
+            let list_elem_109 = i_prot.read_bytes()?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17012,8 +17149,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_109);
+            let list_elem_110 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -18330,8 +18467,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_111 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18689,8 +18826,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_112 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -18770,8 +18907,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_113 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19866,8 +20003,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_113);
+            let list_elem_114 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20023,8 +20160,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_114);
+            let list_elem_115 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -25526,8 +25663,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = i_prot.read_string()?;
-            val.push(list_elem_115);
+            let list_elem_116 = i_prot.read_string()?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -25649,8 +25786,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_116);
+            let list_elem_117 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26501,9 +26638,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_117 = i_prot.read_string()?;
-            let map_val_118 = i_prot.read_string()?;
-            val.insert(map_key_117, map_val_118);
+            let map_key_118 = i_prot.read_string()?;
+            let map_val_119 = i_prot.read_string()?;
+            val.insert(map_key_118, map_val_119);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -26875,8 +27012,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_119 = i_prot.read_i16()?;
-            val.push(list_elem_119);
+            let list_elem_120 = i_prot.read_i16()?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -27016,8 +27153,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_120 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_120);
+            let list_elem_121 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_121);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -27173,8 +27310,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_121 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_121);
+            let list_elem_122 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_122);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -27542,8 +27679,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_122 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_122);
+            let list_elem_123 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_123);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28405,8 +28542,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_123 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_123);
+            let list_elem_124 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_124);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28766,8 +28903,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_124 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_124);
+            let list_elem_125 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_125);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29027,8 +29164,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_125 = i_prot.read_string()?;
-            val.push(list_elem_125);
+            let list_elem_126 = i_prot.read_string()?;
+            val.push(list_elem_126);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29648,8 +29785,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_126 = i_prot.read_i16()?;
-            val.push(list_elem_126);
+            let list_elem_127 = i_prot.read_i16()?;
+            val.push(list_elem_127);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -30117,8 +30254,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_127 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_127);
+            let list_elem_128 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_128);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -30452,8 +30589,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_128 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_128);
+            let list_elem_129 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_129);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -30538,8 +30675,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_129 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_129);
+            let list_elem_130 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_130);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31477,8 +31614,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_130 = i_prot.read_i16()?;
-            val.push(list_elem_130);
+            let list_elem_131 = i_prot.read_i16()?;
+            val.push(list_elem_131);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -31806,8 +31943,8 @@ impl HQueueAdminServicePauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_131 = i_prot.read_bytes()?;
-            val.push(list_elem_131);
+            let list_elem_132 = i_prot.read_bytes()?;
+            val.push(list_elem_132);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -31942,8 +32079,8 @@ impl HQueueAdminServiceUnpauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_132 = i_prot.read_bytes()?;
-            val.push(list_elem_132);
+            let list_elem_133 = i_prot.read_bytes()?;
+            val.push(list_elem_133);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -35106,8 +35243,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_133 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_133);
+            let list_elem_134 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_134);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -35344,8 +35481,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_134 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_134);
+            let list_elem_135 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_135);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -35431,8 +35568,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_135 = i_prot.read_i16()?;
-            val.push(list_elem_135);
+            let list_elem_136 = i_prot.read_i16()?;
+            val.push(list_elem_136);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -35522,8 +35659,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_136 = i_prot.read_i16()?;
-            val.push(list_elem_136);
+            let list_elem_137 = i_prot.read_i16()?;
+            val.push(list_elem_137);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -35607,8 +35744,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_137 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_137);
+            let list_elem_138 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_138);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

@@ -96,6 +96,32 @@ def test_expired_jobs_and_missed_occurrences_are_skipped(broker: Broker, serve: 
     wait("the count", lambda: broker.subscription().get("total_skipped") == skipped)
     assert f"task policies: {skipped}\n" in broker.run("status", "q")
     assert worker.logged("ignores") == []
+    assert worker.logged("ERROR") == []
+
+
+def test_a_job_that_fails_until_it_expires_is_an_error(broker: Broker, serve: Serve) -> None:
+    """The first worker has no `expires`, so the jobs run once however slow the machine is."""
+    first = serve(broker.url, f"code,retry-min={HOUR}")
+    first.enqueue("code a/fail", f"code b/busy{HOUR}")
+    first.work()
+    wait("both attempts", lambda: len(first.said("begin")) == 2)
+    assert first.finish().logged("ERROR") == []
+    second = serve(broker.url, "code,expires=1").work()
+    broker.run("resume", "q", "tasks")
+    wait("the error", lambda: second.logged("ERROR"))
+    assert dead_letters(broker) == []
+    with broker.connect() as client:
+        [job_id] = [job.job_id for job in client.queue("q").scan() if b"a/fail" in job.value]
+    assert second.finish().said("begin") == []
+    assert len(second.logged("ERROR")) == 1
+    assert second.logged("ERROR", "code", job_id, "expired", "failed a")
+    assert "task code failed until its `expires`" in broker.run("status", "q")
+
+
+def test_a_failed_occurrence_that_the_next_one_replaces_is_an_error(broker: Broker, serve: Serve) -> None:
+    worker = serve(broker.url, "report,missed=skip,retry-min=1500").work()
+    worker.enqueue("report a/fail/fail/fail/fail name=report every=1000")
+    wait("the error", lambda: worker.logged("ERROR", "report", "a later occurrence", "failed a"))
 
 
 def test_the_sdk_refuses_an_invalid_task(broker: Broker, serve: Serve) -> None:

@@ -187,6 +187,12 @@ export const PUSH_RESULT_RETRY_AFTER_MS = 5;
 export const PUSH_RESULT_KEPT = 6;
 export const PUSH_RESULT_TRACE = 7;
 
+// TSkippedJob
+export const SKIPPED_JOB_MESSAGE = 1;
+export const SKIPPED_JOB_ATTEMPT = 2;
+export const SKIPPED_JOB_REASON = 3;
+export const SKIPPED_JOB_TRACE = 4;
+
 // TBrokerFrame
 export const BROKER_FRAME_PUSHES = 1;
 export const BROKER_FRAME_CANCELLED = 2;
@@ -194,6 +200,7 @@ export const BROKER_FRAME_OWNERS = 3;
 export const BROKER_FRAME_ERROR = 4;
 export const BROKER_FRAME_CONNECTIONS = 5;
 export const BROKER_FRAME_MOVED = 6;
+export const BROKER_FRAME_SKIPPED = 7;
 
 // TConsumerFrame
 export const CONSUMER_FRAME_RESULTS = 1;

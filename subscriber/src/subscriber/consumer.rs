@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::frames::SkippedJob;
 use super::limit::Share;
 use super::orphans::Orphans;
 use super::overdue::Overdue;
@@ -55,6 +56,16 @@ pub(super) struct Consumer {
     pub(super) calls: TaskTracker,
     /// Present if a hung job ends the worker.
     pub(super) supervised: Option<Jobs>,
+}
+
+/// Logs the last failure of a job that the broker has skipped instead of retrying it.
+pub(super) fn log_skipped(job: SkippedJob) {
+    let SkippedJob { message: Some(message), reason, trace } = job else { return };
+    let task = &*String::from_utf8_lossy(&message.topic);
+    let partition = message.partition;
+    let id = message.id.to_string();
+    let job_id = message.job_id();
+    tracing::error!(target: LOG_TARGET, task, partition, id, job_id, reason, trace, "a job has failed for good");
 }
 
 impl Consumer {

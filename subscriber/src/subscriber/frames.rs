@@ -28,12 +28,21 @@ pub(super) struct Push {
     pub(super) bytes: usize,
 }
 
+/// A `TSkippedJob`.
+#[derive(Debug, Default)]
+pub(super) struct SkippedJob {
+    pub(super) message: Option<Message>,
+    pub(super) reason: String,
+    pub(super) trace: Option<String>,
+}
+
 /// A `TBrokerFrame`.
 #[derive(Debug, Default)]
 pub(super) struct BrokerFrame {
     pub(super) pushes: Vec<Push>,
     pub(super) cancelled: Vec<i64>,
     pub(super) moved: Vec<i64>,
+    pub(super) skipped: Vec<SkippedJob>,
     pub(super) owners: Option<Vec<String>>,
     /// The message of the broker's error.
     pub(super) error: Option<String>,
@@ -49,6 +58,7 @@ impl BrokerFrame {
                 (3, Kind::List) => frame.owners = Some(read_list(bytes, at, Kind::String, read_text)?),
                 (4, Kind::Struct) => frame.error = Some(read_error(bytes, at)?),
                 (6, Kind::List) => frame.moved = read_list(bytes, at, Kind::I64, |bytes, at| binary::read_i64(bytes, at))?,
+                (7, Kind::List) => frame.skipped = read_list(bytes, at, Kind::Struct, read_skipped)?,
                 (_, kind) => skip::<Binary>(bytes, at, kind, 1)?,
             }
         }
@@ -84,6 +94,19 @@ fn read_push(bytes: &Bytes, at: &mut usize) -> Result<Push, WireError> {
         }
     }
     Ok(Push { bytes: *at - start, ..push })
+}
+
+fn read_skipped(bytes: &Bytes, at: &mut usize) -> Result<SkippedJob, WireError> {
+    let mut job = SkippedJob::default();
+    while let Some(field) = Binary::field(bytes, at, 0)? {
+        match (field.id, field.kind) {
+            (1, Kind::Struct) => job.message = Some(Message::read(bytes, at)?),
+            (3, Kind::String) => job.reason = read_text(bytes, at)?,
+            (4, Kind::String) => job.trace = Some(read_text(bytes, at)?),
+            (_, kind) => skip::<Binary>(bytes, at, kind, 3)?,
+        }
+    }
+    Ok(job)
 }
 
 fn read_error(bytes: &Bytes, at: &mut usize) -> Result<String, WireError> {

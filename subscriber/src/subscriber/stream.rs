@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::consumer::Consumer;
+use super::consumer::{Consumer, log_skipped};
 use super::frames::BrokerFrame;
 use super::orphans::Registered;
 use super::pushes::{Pushes, SLOW};
@@ -83,10 +83,11 @@ struct Served {
 impl Served {
     async fn read(&self, reader: &mut FrameReader, silence: Duration, on_owners: impl Fn(Vec<String>)) -> io::Result<()> {
         while let Some(bytes) = self.next_frame(reader, silence).await? {
-            let BrokerFrame { pushes, cancelled, moved, owners, error } =
+            let BrokerFrame { pushes, cancelled, moved, skipped, owners, error } =
                 BrokerFrame::read(&bytes).map_err(|error| io::Error::other(format!("invalid frame: {error}")))?;
             // A retry may be in the same frame as the end of the push that it repeats.
             self.pushes.update(&cancelled, &moved);
+            skipped.into_iter().for_each(log_skipped);
             owners.into_iter().for_each(&on_owners);
             if let Some(error) = error {
                 return Err(io::Error::other(error));

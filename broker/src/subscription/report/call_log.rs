@@ -175,6 +175,12 @@ impl Calls {
         self.log.failures.last_failures(&self.subscriber, self.created(), messages)
     }
 
+    /// The last failure of each wanted message that has one, with its stack trace. A busy reply is not a failure.
+    #[must_use]
+    pub fn last_failed_runs(&self, partition: i16, is_wanted: impl Fn(MessageId) -> bool) -> BTreeMap<MessageId, Attempt> {
+        self.log.failures.last_failed_runs(&self.subscriber, self.created(), partition, is_wanted)
+    }
+
     /// The stack trace of a message's last failure, if it is still known.
     #[must_use]
     pub fn last_trace(&self, partition: i16, id: MessageId) -> Option<String> {

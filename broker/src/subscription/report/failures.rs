@@ -218,6 +218,23 @@ impl Failures {
         found
     }
 
+    pub(super) fn last_failed_runs(
+        &self,
+        key: &SubscriberKey,
+        created: Option<i64>,
+        partition: i16,
+        is_wanted: impl Fn(MessageId) -> bool,
+    ) -> BTreeMap<MessageId, Attempt> {
+        let mut found = BTreeMap::new();
+        for failure in self.state.lock().newest_first(key, created) {
+            let attempt = &failure.call.attempt;
+            if attempt.partition == partition && attempt.outcome == AttemptOutcome::Failed && is_wanted(attempt.first.into()) {
+                found.entry(attempt.first.into()).or_insert_with(|| failure.attempt());
+            }
+        }
+        found
+    }
+
     /// The trace of the latest failed call that this message has led.
     pub(super) fn last_trace(&self, key: &SubscriberKey, created: Option<i64>, partition: i16, id: MessageId) -> Option<String> {
         let state = self.state.lock();

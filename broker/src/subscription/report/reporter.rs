@@ -51,9 +51,11 @@ pub struct Reporter {
     last_error: Mutex<Option<LastError>>,
     /// The warning in the subscriber's record.
     pub stored_notice: Notice,
-    /// The warning about the messages for which a wider filter came too late.
+    /// The warning about the messages for which a wider filter, or the subscriber itself, came too late.
     pub passed_notice: Notice,
     pub pull_notice: Notice,
+    /// The warning about a job that failed until its task's `expires`.
+    pub expiry_notice: Notice,
     /// The warning about a record of waiting messages that was lost.
     pub record_notice: Notice,
     /// The warning about options in a consumer's code that the subscriber does not have.
@@ -77,6 +79,7 @@ impl Reporter {
             passed_notice: Notice::default(),
             record_notice: Notice::default(),
             pull_notice: Notice::default(),
+            expiry_notice: Notice::default(),
             options_notice: Notice::default(),
             seeks: AtomicU64::default(),
             error_lines: LogGate::new(LOG_INTERVAL),

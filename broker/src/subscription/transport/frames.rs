@@ -125,12 +125,48 @@ pub enum Announcement {
     Detach,
 }
 
+/// A `TSkippedJob`.
+#[derive(Debug)]
+pub struct SkippedJob {
+    pub partition: i16,
+    pub id: MessageId,
+    pub topic: String,
+    pub attempt: u32,
+    pub reason: String,
+    pub trace: Option<String>,
+}
+
+impl SkippedJob {
+    fn encode(&self, out: &mut Vec<u8>) {
+        Binary::write_field(out, Kind::Struct, 1, 0);
+        self.encode_message(out);
+        number(out, 2, Kind::I32, i32::try_from(self.attempt).unwrap_or(i32::MAX).into());
+        string(out, 3, &self.reason);
+        if let Some(trace) = &self.trace {
+            string(out, 4, trace);
+        }
+        Binary::write_end(out);
+    }
+
+    fn encode_message(&self, out: &mut Vec<u8>) {
+        Binary::write_field(out, Kind::Struct, 1, 0);
+        number(out, 1, Kind::I64, self.id.timestamp);
+        number(out, 2, Kind::I16, self.id.sequence.into());
+        Binary::write_end(out);
+        number(out, 2, Kind::I16, self.partition.into());
+        string(out, 3, &self.topic);
+        string(out, 4, "");
+        Binary::write_end(out);
+    }
+}
+
 /// A `TBrokerFrame`.
 #[derive(Debug, Default)]
 pub struct BrokerFrame {
     pub pushes: Vec<(i64, Push)>,
     pub cancelled: Vec<i64>,
     pub moved: Vec<i64>,
+    pub skipped: Vec<SkippedJob>,
     pub owners: Option<Vec<String>>,
     pub error: Option<Refusal>,
     pub connections: Option<i32>,
@@ -141,6 +177,7 @@ impl BrokerFrame {
         self.pushes.is_empty()
             && self.cancelled.is_empty()
             && self.moved.is_empty()
+            && self.skipped.is_empty()
             && self.owners.is_none()
             && self.connections.is_none()
     }
@@ -188,6 +225,12 @@ impl BrokerFrame {
             list(out, field, Kind::I64, ids.len());
             for id in ids {
                 Binary::write_number(out, Kind::I64, *id);
+            }
+        }
+        if !self.skipped.is_empty() {
+            list(out, 7, Kind::Struct, self.skipped.len());
+            for job in &self.skipped {
+                job.encode(out);
             }
         }
         if let Some(owners) = &self.owners {

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::frames::{Announcement, BrokerFrame, NamedJob, Push, PushResult, read_consumer_frame};
+use super::frames::{Announcement, BrokerFrame, NamedJob, Push, PushResult, SkippedJob, read_consumer_frame};
 use super::results::Results;
 use super::turnover::Turnover;
 use super::worker::Worker;
@@ -28,6 +28,10 @@ use crate::subscription::flow::Slots;
 const MAX_CONSUMER_FRAME_BYTES: usize = 1 << 20;
 /// A frame takes no further push once it is this large.
 const FULL_FRAME_BYTES: usize = 256 << 10;
+/// The most skipped jobs that wait for a frame, at about 1 KiB each. A worker that reads this slowly misses the others.
+const MAX_SKIPPED: usize = 512;
+/// Only this many of them keep their stack traces, which are four times as large and mostly alike.
+const MAX_SKIPPED_TRACES: usize = 16;
 const MISSED_HEARTBEATS: u32 = 10;
 /// How long a blocked write may hold memory that is needed: if the consumer is silent too, and at most.
 const SILENT_STALL: Duration = Duration::from_secs(2);
@@ -71,7 +75,7 @@ pub struct Link {
     closed: Notify,
 }
 
-/// Everything here is bounded by the number of calls in flight.
+/// Everything here is bounded by the number of calls in flight, or by `MAX_SKIPPED`.
 #[derive(Debug, Default)]
 struct State {
     last_id: i64,
@@ -88,6 +92,7 @@ struct State {
     moved: Vec<i64>,
     released_at: Option<Instant>,
     cancelled: Vec<i64>,
+    skipped: Vec<SkippedJob>,
     owners: Option<Vec<String>>,
     connections: Option<i32>,
     /// What the last frame says, if the broker ends the stream.
@@ -239,6 +244,17 @@ impl Link {
     pub fn announce_connections(&self, connections: i32) {
         self.state.lock().connections = Some(connections);
         self.has_output.notify_one();
+    }
+
+    pub fn announce_skipped(&self, mut job: SkippedJob) {
+        let mut state = self.state.lock();
+        if state.skipped.len() >= MAX_SKIPPED_TRACES {
+            job.trace = None;
+        }
+        if state.skipped.len() < MAX_SKIPPED {
+            state.skipped.push(job);
+            self.has_output.notify_one();
+        }
     }
 
     pub fn announce_owners(&self, owners: Vec<String>) {
@@ -412,6 +428,7 @@ impl Link {
             self.has_output.notify_one();
         }
         frame.cancelled = std::mem::take(&mut state.cancelled);
+        frame.skipped = std::mem::take(&mut state.skipped);
         frame.owners = state.owners.take();
         frame.moved = std::mem::take(&mut state.moved);
         frame.connections = state.connections.take();

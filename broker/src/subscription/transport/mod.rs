@@ -29,7 +29,7 @@ pub use bodies::Bodies;
 pub use contract::PingError;
 pub use contract::{Connector, EndpointKind, Outgoing, Transport, Transports};
 pub use forward::{NotForwarded, WebhookForwarder};
-pub use frames::NamedJob;
+pub use frames::{NamedJob, SkippedJob};
 pub use job::{Job, Report};
 pub use link::{Ending, Link, Lost};
 pub use network::Network;

@@ -2,10 +2,11 @@
 //!
 //! This happens under the lock of the event itself, so no checkpoint or record can show a message as finished before it is entered here.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use hqueue_delivery::{Applied, Ending, Finished, How, IdRanges, Letter, Loss, Proof, Reply, TopicId};
+use hqueue_delivery::{Applied, Ending, Finished, How, IdRanges, Letter, Loss, Proof, Reply, Stale, TopicId};
 use hqueue_metadata::Discards;
 use hqueue_protocol::id::MessageId;
 
@@ -46,18 +47,23 @@ pub(super) struct Account {
     /// The expired and the damaged messages that have yet to be logged. Many scans can share one line.
     unlogged: (u64, u64),
     pub(super) uncounted: Option<Box<Uncounted>>,
+    /// The jobs that the latest step of a turn has skipped, until the turn takes them.
+    pub(super) stale: Vec<(RangeInclusive<MessageId>, Stale)>,
 }
 
 impl Account {
     pub(super) const fn new(context: Arc<WorkerContext>, partition: i16) -> Self {
-        Self { context, partition, unlogged: (0, 0), uncounted: None }
+        Self { context, partition, unlogged: (0, 0), uncounted: None, stale: Vec::new() }
     }
 
     pub(super) fn enter(&mut self, ending: Ending, circumstances: &mut Circumstances<'_, '_>, checkpoint: &mut CheckpointState) {
         match (ending.how, circumstances) {
             (How::Gone(why), _) => self.enter_gone(ending, why, checkpoint),
             (How::Excluded, _) => self.enter_skipped(ending, Mover::Filter, checkpoint),
-            (How::Stale(why), _) => self.enter_skipped(ending, Mover::Task(why), checkpoint),
+            (How::Stale(why), _) => {
+                self.stale.extend(ending.ids.iter().map(|ids| (ids.clone(), why)));
+                self.enter_skipped(ending, Mover::Task(why), checkpoint);
+            }
             // A pull consumer has read these messages itself.
             (How::Passed, Circumstances::Move(Mover::Commit)) => {}
             (How::Passed, Circumstances::Move(by)) => self.enter_skipped(ending, *by, checkpoint),

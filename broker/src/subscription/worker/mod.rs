@@ -50,6 +50,7 @@ mod replayed;
 mod selection;
 mod skipped;
 mod source;
+mod stale;
 mod state;
 mod subscription_worker;
 mod suspension;

@@ -1,10 +1,11 @@
 //! The mutable part of a worker, and the rule that schedules it.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{
-    Action, Blockage, CallId, Delivery, Demand, Event, How, KeyStanding, Losses, Obstacle, Phase, Request, Wanted,
+    Action, Blockage, CallId, Delivery, Demand, Event, How, KeyStanding, Losses, Obstacle, Phase, Request, Stale, Wanted,
 };
 use hqueue_metadata::{Checkpoint, Discards, Progress};
 use hqueue_protocol::id::MessageId;
@@ -172,6 +173,11 @@ impl WorkerState {
             }
             self.account.enter(ending, &mut circumstances, &mut self.checkpoint);
         }
+    }
+
+    /// The jobs that their tasks' policies have skipped since the last call.
+    pub(super) fn take_stale(&mut self) -> Vec<(RangeInclusive<MessageId>, Stale)> {
+        std::mem::take(&mut self.account.stale)
     }
 
     /// Follows a seek to this id. The results of the calls that it has passed may never arrive.

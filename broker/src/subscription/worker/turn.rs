@@ -10,6 +10,7 @@ use super::age_limit::is_doubted;
 use super::host::Host;
 use super::log_start;
 use super::reader::BatchReader;
+use super::stale::StaleJobs;
 use super::state::{Turn, WorkerState};
 use crate::subscription::endpoint::{Batch, NoBatch, Slot};
 use crate::subscription::flow::TransitPermit;
@@ -32,14 +33,18 @@ pub(super) async fn take_turn(worker: &Arc<impl Host>, slot: Slot, memory: Trans
     }
     let has_shares = worker.context().options().ordering == Ordering::Key;
     let mut progress = Progress { is_decided: !has_shares, ..Progress::default() };
+    let mut stale = StaleJobs::new(worker.context(), worker.partition(), &slot.endpoint);
     for _ in 0..MAX_STEPS {
         let (action, epoch) = {
             let mut state = worker.lock();
             match progress.next_action(&**worker, &mut state, &slot)? {
-                Action::Again => continue,
+                Action::Again => {
+                    stale.add(state.take_stale());
+                    continue;
+                }
                 Action::Send(request) => {
                     let counted = has_shares.then(|| worker.context().group().shares.count(request.share));
-                    let mut batch = state.start_call(request, slot.endpoint, memory).ok_or(NoBatch::Passed)?;
+                    let mut batch = state.start_call(request, Arc::clone(&slot.endpoint), memory).ok_or(NoBatch::Passed)?;
                     batch.counted = counted;
                     return Ok(batch);
                 }

@@ -80,6 +80,41 @@ func (d *decoder) push() (value Push) {
 	return value
 }
 
+// A SkippedJob is a TSkippedJob.
+type SkippedJob struct {
+	Message   Message
+	Partition int
+	Attempt   int
+	Reason    string
+	Trace     string
+}
+
+func (d *decoder) skippedJob() (value SkippedJob) {
+	readMessage := func(id int) {
+		switch id {
+		case MessageID:
+			value.Message.ID = d.id()
+		case MessagePartitionID:
+			value.Partition = d.i16()
+		case MessageTopic:
+			value.Message.Topic = d.string()
+		}
+	}
+	d.fields(func(id int) {
+		switch id {
+		case SkippedJobMessage:
+			d.fields(readMessage)
+		case SkippedJobAttempt:
+			value.Attempt = d.i32()
+		case SkippedJobReason:
+			value.Reason = d.string()
+		case SkippedJobTrace:
+			value.Trace = d.string()
+		}
+	})
+	return value
+}
+
 // A BrokerFrame is a TBrokerFrame. Owners is nil if they have not changed.
 type BrokerFrame struct {
 	Pushes      []Push
@@ -88,6 +123,7 @@ type BrokerFrame struct {
 	Error       *BrokerError
 	Connections int
 	Moved       []int64
+	Skipped     []SkippedJob
 }
 
 func (d *decoder) brokerFrame() (value BrokerFrame) {
@@ -103,6 +139,8 @@ func (d *decoder) brokerFrame() (value BrokerFrame) {
 			value.Error = d.brokerError()
 		case BrokerFrameConnections:
 			value.Connections = d.i32()
+		case BrokerFrameSkipped:
+			value.Skipped = list(d, (*decoder).skippedJob)
 		case BrokerFrameMoved:
 			value.Moved = list(d, (*decoder).i64)
 		}

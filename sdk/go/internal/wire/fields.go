@@ -232,6 +232,14 @@ const (
 	PushResultTrace        = 7
 )
 
+// TSkippedJob
+const (
+	SkippedJobMessage = 1
+	SkippedJobAttempt = 2
+	SkippedJobReason  = 3
+	SkippedJobTrace   = 4
+)
+
 // TBrokerFrame
 const (
 	BrokerFramePushes      = 1
@@ -240,6 +248,7 @@ const (
 	BrokerFrameError       = 4
 	BrokerFrameConnections = 5
 	BrokerFrameMoved       = 6
+	BrokerFrameSkipped     = 7
 )
 
 // TConsumerFrame

@@ -298,10 +298,24 @@ class Pushed(Struct):
     )
 
 
+class SkippedJob(Struct):
+    message: Received | None = None
+    attempt = 1
+    reason = ""
+    trace = ""
+    thrift_spec = _spec(
+        message=(_fields.SKIPPED_JOB_MESSAGE, struct(Received)),
+        attempt=(_fields.SKIPPED_JOB_ATTEMPT, I32),
+        reason=(_fields.SKIPPED_JOB_REASON, TEXT),
+        trace=(_fields.SKIPPED_JOB_TRACE, TEXT),
+    )
+
+
 class BrokerFrame(Struct):
     pushes: Sequence[Pushed] = ()
     cancelled: Sequence[int] = ()
     moved: Sequence[int] = ()
+    skipped: Sequence[SkippedJob] = ()
     owners: Sequence[str] | None = None
     error: Refusal | None = None
     connections: int | None = None
@@ -312,6 +326,7 @@ class BrokerFrame(Struct):
         error=(_fields.BROKER_FRAME_ERROR, struct(Refusal)),
         connections=(_fields.BROKER_FRAME_CONNECTIONS, I32),
         moved=(_fields.BROKER_FRAME_MOVED, list_of(I64)),
+        skipped=(_fields.BROKER_FRAME_SKIPPED, list_of(struct(SkippedJob))),
     )
 
 

@@ -7,7 +7,7 @@ import logging
 import time
 from collections import deque
 
-from . import _runtime, _sentry
+from . import _decode, _runtime, _sentry
 from ._errors import Error, is_refusal
 from ._message import Message
 
@@ -83,6 +83,16 @@ class Health:
             _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, *arguments, message.topic, message.job_id))
         else:
             _runtime.log(logging.WARNING, text + " (job %s)", *arguments, message.job_id)
+
+    def note_skipped(self, job: _decode.SkippedJob) -> None:
+        """Reports the last failure of a job that the broker has skipped instead of retrying it."""
+        message = job.message
+        if message is None:
+            return
+        message.attempt = job.attempt
+        text = "%s: task %s has failed for good (job %s): %s"
+        arguments = (self._label, message.topic, message.job_id, f"{job.reason}\n{job.trace}".rstrip())
+        _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, *arguments))
 
     def blocked_error(self) -> Error:
         return Error(f"{self._label} cannot run jobs: every slot is held by a job that was given up and has not returned")

@@ -161,6 +161,8 @@ class Streams:
             self._consumer._dispatcher.cancel(stream, frame.cancelled)
             self._consumer._dispatcher.move(stream, frame.moved)
             self._on_change(stream)
+        for job in frame.skipped:
+            self._health.note_skipped(job)
         for pushed in frame.pushes:
             if frame.error is None and pushed.id not in frame.cancelled and pushed.id not in frame.moved:
                 self._consumer._on_push(stream, pushed)

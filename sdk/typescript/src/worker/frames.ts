@@ -39,6 +39,16 @@ export function describeJob(push: Push, index: number): FailedJob & { isLastAtte
   return { topic, partition: push.partition, id, jobId, isLastAttempt: decoded.bool(F.PUSH_LAST_ATTEMPT) };
 }
 
+/** Describes a `TSkippedJob` for the log. */
+export function decodeSkipped(skipped: Struct): { job: FailedJob; why: string } {
+  const encoded = skipped.struct(F.SKIPPED_JOB_MESSAGE);
+  const partition = encoded?.number(F.MESSAGE_PARTITION_ID) ?? 0;
+  const attempt = skipped.number(F.SKIPPED_JOB_ATTEMPT) ?? 1;
+  const { topic = "", id = "", jobId = "" } = encoded ? new ReceivedMessage(encoded, partition, attempt) : {};
+  const why = [skipped.text(F.SKIPPED_JOB_REASON), skipped.text(F.SKIPPED_JOB_TRACE)].filter(Boolean).join("\n");
+  return { job: { topic, partition, id, jobId }, why };
+}
+
 export function encodeJob(job: NamedJob): Buffer {
   return new Writer()
     .i64(F.RUNNING_JOB_PUSH_ID, job.id)

@@ -50,6 +50,7 @@ export class SlotGroup {
       this.machine.received(stream.lane, frame, now());
       this.#context.scheduleFlush();
     },
+    skipped: (job, why) => this.#context.post({ kind: "failedForGood", job, why }),
     ownersChanged: () => this.#context.review(),
     lost: (stream, error) => {
       this.owners.remove(stream);

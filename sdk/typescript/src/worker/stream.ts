@@ -7,8 +7,9 @@ import { now } from "../time";
 import { decodeError } from "../wire/framing";
 import { decode } from "../wire/reader";
 import type { Attachment } from "./attacher";
-import { decodePush, encodeFrames } from "./frames";
+import { decodePush, decodeSkipped, encodeFrames } from "./frames";
 import { Lane } from "./lane";
+import type { FailedJob } from "./mail";
 import type { BrokerFrame } from "./push";
 
 const DEFAULT_HEARTBEAT_MS = 1000;
@@ -17,6 +18,8 @@ const SILENT_INTERVALS = 5;
 export interface StreamEvents {
   /** `connections` is set when the subscriber's concurrency has changed. */
   received(stream: Stream, frame: BrokerFrame, connections: number | undefined): void;
+  /** The broker has skipped a failed job instead of retrying it. */
+  skipped(job: FailedJob, why: string): void;
   ownersChanged(): void;
   lost(stream: Stream, error: HQueueError): void;
 }
@@ -74,6 +77,7 @@ export class Stream {
     const pushes = error ? [] : frame.structs(F.BROKER_FRAME_PUSHES).map(decodePush);
     const cancelled = frame.numbers(F.BROKER_FRAME_CANCELLED);
     events.received(this, { pushes, cancelled, moved: frame.numbers(F.BROKER_FRAME_MOVED) }, frame.number(F.BROKER_FRAME_CONNECTIONS));
+    for (const { job, why } of frame.structs(F.BROKER_FRAME_SKIPPED).map(decodeSkipped)) events.skipped(job, why);
     if (frame.has(F.BROKER_FRAME_OWNERS)) {
       this.owners = frame.texts(F.BROKER_FRAME_OWNERS);
       events.ownersChanged();

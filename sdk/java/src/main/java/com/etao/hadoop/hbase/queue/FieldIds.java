@@ -191,6 +191,12 @@ final class FieldIds {
   static final int PUSH_RESULT_KEPT = 6;
   static final int PUSH_RESULT_TRACE = 7;
 
+  // TSkippedJob
+  static final int SKIPPED_JOB_MESSAGE = 1;
+  static final int SKIPPED_JOB_ATTEMPT = 2;
+  static final int SKIPPED_JOB_REASON = 3;
+  static final int SKIPPED_JOB_TRACE = 4;
+
   // TBrokerFrame
   static final int BROKER_FRAME_PUSHES = 1;
   static final int BROKER_FRAME_CANCELLED = 2;
@@ -198,6 +204,7 @@ final class FieldIds {
   static final int BROKER_FRAME_ERROR = 4;
   static final int BROKER_FRAME_CONNECTIONS = 5;
   static final int BROKER_FRAME_MOVED = 6;
+  static final int BROKER_FRAME_SKIPPED = 7;
 
   // TConsumerFrame
   static final int CONSUMER_FRAME_RESULTS = 1;

@@ -16,8 +16,8 @@ import org.slf4j.LoggerFactory;
 /** Messages of one partition that a broker has pushed, and the answer to them. */
 final class Push {
   private static final Logger LOG = LoggerFactory.getLogger(Push.class);
-  private static final Log FINAL_FAILURES = new Log(Push.class);
-  private static final String FAILED_FOR_GOOD = "a job of task {} has failed for good on partition {}, id {}: job {}: {}";
+  static final Log FINAL_FAILURES = new Log(Push.class);
+  static final String FAILED_FOR_GOOD = "a job of task {} has failed for good on partition {}, id {}: job {}: {}";
   /** The values of TPushFailure. */
   private static final int FAILED = 1;
   private static final int BUSY = 2;

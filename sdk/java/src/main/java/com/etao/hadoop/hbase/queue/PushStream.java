@@ -100,6 +100,7 @@ final class PushStream implements AutoCloseable {
         case FieldIds.BROKER_FRAME_ERROR: farewell = HQueueException.read(in); break;
         case FieldIds.BROKER_FRAME_CONNECTIONS: dispatcher.suggestConcurrency(in.i32()); break;
         case FieldIds.BROKER_FRAME_MOVED: moved.addAll(in.list(Decoder::i64)); break;
+        case FieldIds.BROKER_FRAME_SKIPPED: in.list(SkippedJob::read).forEach(SkippedJob::log); break;
         default: in.skip();
       }
     }
