@@ -18,8 +18,10 @@ consoleTest(
     await ui.seesState("succeeded");
     await ui.sees(job, page.locator(".page-header"));
     const deliveries = page.getByRole("region", { name: "Delivery to" });
-    assert.equal(await deliveries.count(), 1);
-    assert.match(await deliveries.textContent(), /Attempt 1 to http.* took \d.*cannot take flaky.*Attempt 2 to http.* took \d/);
+    await eventually(async () => {
+      assert.equal(await deliveries.count(), 1);
+      assert.match(await deliveries.textContent(), /Attempt 1 to http.* took \d.*cannot take flaky.*Attempt 2 to http.* took \d/);
+    });
     await page.getByText("Filtered out by 12 subscribers").click();
     await ui.sees("a11", page.locator(".folded"));
   },

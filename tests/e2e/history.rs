@@ -6,7 +6,7 @@ use hqueue_tests::attempts::attempts;
 use hqueue_tests::http::{Http, text};
 use hqueue_tests::letters::QUICK;
 use hqueue_tests::webhook::{Receiver, status};
-use hqueue_tests::{Broker, Consumer};
+use hqueue_tests::{Broker, Consumer, PATIENCE, wait};
 use serde_json::{Value, json};
 
 fn put(broker: &Broker, partition: i16) -> String {
@@ -32,6 +32,7 @@ fn a_retry_that_succeeded_is_listed_with_its_failure_after_a_restart() {
     broker.stop();
     std::fs::remove_file(broker.data().join("attempts.jsonl")).unwrap();
     broker.restart();
+    broker.wait_for_no_lag("q", "s");
     assert_eq!(attempts(&broker, &["--id", &job]), before);
     assert_eq!(attempts(&broker, &[]), before);
     assert_eq!(state(&broker, &job, "s"), json!(["succeeded", null, 2]));
@@ -84,6 +85,7 @@ fn the_option_overrides_the_default_for_each_kind_of_subscriber() {
     broker.stop();
     broker.restart();
     for (name, _, _, is_kept) in subscribers {
+        broker.wait_for_no_lag("q", name);
         let expected = if is_kept { json!(["succeeded", null, 1]) } else { json!(["unknown", "no_history", 0]) };
         assert_eq!(state(&broker, &job, name), expected, "{name}");
     }
@@ -107,6 +109,7 @@ fn each_request_of_a_burst_is_listed_with_its_own_id_and_status() {
 
     broker.stop();
     broker.restart();
+    broker.wait_for_no_lag("q", "s");
     assert_eq!(attempts(&broker, &[]), listed);
 }
 
@@ -115,8 +118,11 @@ fn a_dead_event_has_its_last_error_and_the_times_of_its_last_attempt() {
     let receiver = Receiver::start(|_, _| status("500"));
     let broker = Broker::start();
     broker.create("q", 1);
-    broker.subscribe("q", "s", &receiver.url(), &[("give-up-after", "2s")]);
+    broker.subscribe("q", "s", &receiver.url(), &[]);
     let job = put(&broker, 0);
+    // With the limit set from the start, a stalled broker would give the event up before its first attempt.
+    wait("the first failure", PATIENCE, || !attempts(&broker, &[]).is_empty());
+    broker.run(&["set_subscriber", "q", "s", "--give-up-after", "2s"]).text();
     let ask = || Http::new(&broker).get(&format!("queues/q/jobs/{job}"));
     broker.wait_for_no_lag("q", "s");
     let dead = ask();

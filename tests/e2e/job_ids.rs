@@ -26,6 +26,11 @@ fn put(broker: &Broker, query: &str) -> String {
 fn reach(broker: &Broker, job: &str, state: &str) -> Value {
     let status = || Http::new(broker).get(&format!("queues/q/jobs/{job}?subscriber=s"));
     wait(&format!("job {job} is {state}"), PATIENCE, || status()["state"] == state);
+    // On a slow disk, a job is reported dead before its letter is stored.
+    if state == "dead" {
+        wait("the dead letter is stored", PATIENCE, || !letters(broker, "q", "s").is_empty());
+        broker.wait_for_no_lag("q", "s");
+    }
     status()
 }
 

@@ -95,7 +95,8 @@ def test_the_status_passes_on_what_the_broker_knows(broker: Broker, serve: Serve
 
 
 def test_a_failure_is_logged_with_the_id(broker: Broker, serve: Serve) -> None:
-    worker = serve(broker.url, "mail", "limited,attempts=1,timeout=300")
+    # The job has to start within its timeout, even on a busy machine.
+    worker = serve(broker.url, "mail", "limited,attempts=1,timeout=4000")
     retried = enqueue(worker, "mail a/fail")
     rejected = enqueue(worker, "mail b/reject delay=1")
     timed_out = enqueue(worker, "limited c/until1 delay=1")

@@ -55,7 +55,8 @@ def slow():
         time.sleep(0.02)
     say("finished")
 
-@tasks.task(timeout=0.5, retry_max=0.1, attempts=2)
+# A job without attempts to spare has to start within its timeout, even on a busy machine.
+@tasks.task(timeout=4, retry_max=0.1, attempts=2)
 def hang():
     if is_first("hang"):
         time.sleep(3600)
@@ -80,7 +81,7 @@ def hold_the_gil():
     if is_first("hold_the_gil"):
         ctypes.PyDLL(None).sleep(3600)
 
-@tasks.task(timeout=3, attempts=1)
+@tasks.task(timeout=4, attempts=1)
 def convert(end):
     if is_first("convert"):
         # Only the descent identifies a program without an environment, and only the environment one whose parent has died.
@@ -278,7 +279,8 @@ def test_jobs_keep_starting_while_a_process_cannot_be_replaced(start, said, queu
     wait(lambda: not any(map(is_alive, busy)))
     for turn in (4, 5):
         queue.put("alone", "")
-        said("alone", turn)
+        # Until the job has returned, its process could take the next one too.
+        wait(lambda turn=turn: not is_alive(said("alone", turn)[-1]))
     assert len(set(said("alone")[-3:])) == 3
 
 

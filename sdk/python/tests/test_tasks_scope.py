@@ -14,7 +14,8 @@ from hqueue_sdk.tasks import Tasks
 
 MANUAL = Path(__file__).resolve().parents[3] / "docs/python-workers.md"
 
-POLICIES = {"fail": {"attempts": 2, "retry_max": 0.01}, "hang": {"attempts": 1, "timeout": 2}}
+POLICIES = {"fail": {"attempts": 2, "retry_max": 0.01}, "hang": {"attempts": 1, "timeout": 4}}
+"""A job with one attempt has to start within its timeout, even on a busy machine."""
 FRAMES = {
     "plain": f"""
 import hqueue_sdk.tasks, tracing
