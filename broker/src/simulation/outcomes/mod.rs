@@ -23,18 +23,41 @@ async fn states_after(faults: &[Step], history: &str) -> Seen {
     scene.finish(faults[0]).await
 }
 
-#[test]
-fn no_state_is_wrong_or_unknown_after_graceful_restarts() {
-    simulate(seeds(4), async || {
+/// A seed takes about five seconds of CPU time, so two tests share the seeds to stay well within their deadlines on a busy machine.
+fn half_of_the_seeds(parity: u64) -> impl Iterator<Item = u64> {
+    seeds(4).filter(move |seed| seed % 2 == parity)
+}
+
+fn check_graceful_restarts(seeds: impl Iterator<Item = u64>) {
+    simulate(seeds, async || {
         let seen = states_after(&[Restart, RollingRestart], "ttl").await;
         assert_eq!(seen.get("unknown"), None);
         assert!(["queued", "succeeded", "dead", "skipped"].iter().all(|state| seen.contains_key(*state)), "{:?}", seen.keys());
     });
 }
 
+fn check_crashes(seeds: impl Iterator<Item = u64>) {
+    simulate(seeds, async || assert_eq!(states_after(&[Crash, Failover], "ttl").await.get("unknown"), None));
+}
+
 #[test]
-fn no_state_is_wrong_or_unknown_after_crashes() {
-    simulate(seeds(4), async || assert_eq!(states_after(&[Crash, Failover], "ttl").await.get("unknown"), None));
+fn no_state_is_wrong_or_unknown_after_graceful_restarts_with_even_seeds() {
+    check_graceful_restarts(half_of_the_seeds(0));
+}
+
+#[test]
+fn no_state_is_wrong_or_unknown_after_graceful_restarts_with_odd_seeds() {
+    check_graceful_restarts(half_of_the_seeds(1));
+}
+
+#[test]
+fn no_state_is_wrong_or_unknown_after_crashes_with_even_seeds() {
+    check_crashes(half_of_the_seeds(0));
+}
+
+#[test]
+fn no_state_is_wrong_or_unknown_after_crashes_with_odd_seeds() {
+    check_crashes(half_of_the_seeds(1));
 }
 
 #[test]
