@@ -61,6 +61,9 @@ impl Dispatch<'_> {
         let open = self.retry.open_classes(None, self.lanes.rules().now);
         let detachable = self.room().detachable(self.capacity.connections);
         let id = choose::label_ready(self.lanes, self.bodies, open, detachable)?;
+        if self.room().is_fast() && choose::is_ahead_of_line(self.lanes, id) {
+            return None;
+        }
         self.reload(id, open)
     }
 
@@ -70,8 +73,10 @@ impl Dispatch<'_> {
         let selector = Selector { lanes: self.lanes, retry: self.retry, record: self.record };
         let newest = if capacity.prefers_newest { selector.newest_leader() } else { None };
         let due = newest.or_else(|| selector.next_leader(recipient, self.calls));
-        let shortcut = due.filter(|_| is_fast).and_then(|due| selector.shortcut(due, self.bodies, recipient.tasks));
-        let leader = shortcut.or(due);
+        let substitute = |due| {
+            if is_fast { selector.shortcut(due, recipient.tasks) } else { selector.latecomer(due, recipient.tasks) }
+        };
+        let leader = due.and_then(substitute).or(due);
         let wanted = if self.can_read { self.room().wanted(leader, capacity, self.bodies.bytes()) } else { 0 };
         let detachable = self.room().detachable(capacity.connections);
         let limits = CallLimits { capacity, window: self.policy.window, detachable, is_fast, pacer, recipient };

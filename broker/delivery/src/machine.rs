@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::account::Account;
 use crate::call::{CallId, Capacity, Reply, Request};
 use crate::choose::{self, Occurrences, Policy, Room, Step};
-use crate::chunk::Position;
+use crate::chunk::{Chunk, Position};
 use crate::dispatch::{self, Dispatch};
 use crate::ending::{Ending, How, IdRanges, Loss};
 use crate::endpoints::KnownEndpoints;
@@ -23,7 +23,7 @@ use crate::fail::{self, Poison, Replies, RetryState, poison, single};
 use crate::ids::ordinal;
 use crate::lanes::{Bodies, Calls, Cause, Class, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys};
 use crate::phase::{Change, Phase};
-use crate::read::{Cursor, Floor, Intake, ReloadDepth, Restored, overflow, regroup, reload, replay};
+use crate::read::{Cursor, Floor, Intake, ReadLimits, ReloadDepth, Restored, overflow, regroup, reload, replay};
 use crate::record::{self, Damaged, Extent, Head, Loader, Query, Record, Recorder, Token};
 use crate::redrive::Redrives;
 use crate::report::{Details, Report, Running, Target};
@@ -129,10 +129,7 @@ impl Delivery {
                 self.is_served = false;
             }
 
-            Event::Read(chunk) => {
-                self.account.add_missing(&chunk.missing, &self.cursor);
-                self.cursor.append(chunk, intake, &mut self.bodies, self.call_bytes, self.allowance);
-            }
+            Event::Read(chunk) => self.append(chunk),
             Event::Reloaded { from, chunk } => {
                 reload::restore(
                     intake.lanes,
@@ -507,6 +504,7 @@ impl Delivery {
         self.recorder.record().map_or(0, |record| record.bytes())
             + self.lanes.index().groups().map_or(0, |groups| groups.parking().bytes())
             + self.lanes.index().topics().bytes()
+            + self.lanes.unsorted().map_or(0, |unsorted| unsorted.bytes())
             + self.occurrences.bytes()
             + self.pacer.as_ref().map_or(0, |pacer| pacer.bytes())
             + self.redrives.as_ref().map_or(0, |redrives| redrives.bytes())
@@ -566,6 +564,15 @@ impl Delivery {
     }
 
     // Calls and reads.
+
+    fn append(&mut self, chunk: Chunk) {
+        self.account.add_missing(&chunk.missing, &self.cursor);
+        // A job that a worker names has to be found in its own lane.
+        let is_passing = self.room().is_passing() && !self.is_held();
+        let limits = ReadLimits { call_bytes: self.call_bytes, allowance: self.allowance, is_passing };
+        let intake = Intake { lanes: &mut self.lanes, record: self.recorder.record(), pacer: self.pacer.as_deref() };
+        self.cursor.append(chunk, intake, &mut self.bodies, limits);
+    }
 
     fn can_bid(&self) -> bool {
         self.policy.ordering == Ordering::Key && self.can_call() && !self.is_held()

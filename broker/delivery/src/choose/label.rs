@@ -39,6 +39,14 @@ pub fn label_ready(lanes: &mut Lanes, bodies: &mut Bodies, open: Classes, detach
     None
 }
 
+/// Whether this lane has had a turn, and a line has an older message. The reads for that line will bring its body in time.
+pub fn is_ahead_of_line(lanes: &Lanes, id: LaneId) -> bool {
+    let Some(lane) = lanes.get(id).filter(|lane| Classes::LINE.has(lane.class)) else { return false };
+    let mut firsts =
+        lanes.pools_for(None).flat_map(|(_, pool)| Classes::LINE.iter().filter_map(|class| pool.files().iter(class, 0).next()));
+    firsts.any(|(order, _)| order < lane.order)
+}
+
 /// Moves a lane into the pool of its first message, whose body must be there. If not every endpoint takes that topic, the first
 /// messages of a parallel key or a loose lane go there alone, so that the others can pass them.
 pub fn label(lanes: &mut Lanes, bodies: &mut Bodies, id: LaneId) -> Option<()> {

@@ -12,7 +12,7 @@ mod selector;
 mod step;
 
 pub use gather::CallLimits;
-pub use label::label_ready;
+pub use label::{is_ahead_of_line, label_ready};
 pub use missed::Occurrences;
 pub use policy::Policy;
 pub use ready::{is_ready, offers, ready_topics, throttled_until};

@@ -5,10 +5,12 @@
 //! would leave it with a single call.
 
 use crate::fail::RetryState;
-use crate::lanes::{Bodies, Calls, Class, Classes, Group, History, Lane, LaneId, Lanes, List, MAX_PASSES, Pool, Turn};
-use crate::read::NEAR_MESSAGES;
+use crate::lanes::{Calls, Class, Classes, Group, History, Lane, LaneId, Lanes, List, MAX_PASSES, Pool, Turn};
 use crate::record::Record;
 use crate::tasks::{Recipient, TaskList, TopicId};
+
+/// With fewer new keys than this, the last of them has its turn soon enough.
+const MIN_CROWD: usize = 32;
 
 /// The lane that leads a call.
 #[derive(Clone, Copy, Debug)]
@@ -60,9 +62,22 @@ impl<'a> Selector<'a> {
         Some(Leader { id, lane, pool: None, turn, company: Classes::of(lane.class) })
     }
 
-    /// Replaces a leader from the line with the line's oldest key, if it needs a read or is far ahead. For a fast subscriber, this keeps
+    /// Replaces every other leader from a crowd of new keys with one that has just got a message, as `lanes/latecomers.rs` explains.
+    pub fn latecomer(self, leader: Leader<'a>, tasks: Option<&TaskList>) -> Option<Leader<'a>> {
+        let pool = self.lanes.index().pool(leader.pool)?;
+        let is_crowded = || pool.files().count(Class::NEW) >= MIN_CROWD || self.has_absent(leader.pool, Class::NEW);
+        if leader.turn.list != List::New || !pool.turns().is_latecomer_due() || !is_crowded() {
+            return None;
+        }
+        let is_waiting = |id| self.lanes.get(id).is_some_and(|lane| pool.files().contains(Class::NEW, lane.order, id));
+        let front = Candidate { id: self.lanes.latecomers().next(is_waiting)?, class: Class::NEW, calls: 0 };
+        let id = self.member_to_send(pool, front, tasks)?;
+        Some(Leader { id, lane: self.lanes.get(id)?, ..leader })
+    }
+
+    /// Replaces a leader from the line with the line's oldest key. For a fast subscriber, this keeps
     /// the keys close enough in the log that one read serves them all.
-    pub fn shortcut(self, leader: Leader<'a>, bodies: &Bodies, tasks: Option<&TaskList>) -> Option<Leader<'a>> {
+    pub fn shortcut(self, leader: Leader<'a>, tasks: Option<&TaskList>) -> Option<Leader<'a>> {
         let pool = self.lanes.index().pool(leader.pool)?;
         if leader.turn.list != List::Line || !pool.turns().allows_shortcut() {
             return None;
@@ -70,8 +85,7 @@ impl<'a> Selector<'a> {
         let oldest = self.oldest_idle(pool, Classes::LINE.and(self.open_classes(leader.pool)))?;
         let id = self.member_to_send(pool, oldest, tasks)?;
         let lane = self.lanes.get(id)?;
-        let is_near = leader.lane.backlog.head().start.offset < lane.backlog.head().start.offset + NEAR_MESSAGES / 2;
-        if id == leader.id || (is_near && bodies.has(leader.lane.first())) {
+        if id == leader.id {
             return None;
         }
         let turn = Turn { begins_round: false, is_shortcut: true, ..leader.turn };

@@ -48,8 +48,7 @@ impl Files {
         self.classes = if *count > 0 { self.classes.with(class) } else { self.classes.without(Classes::of(class)) };
     }
 
-    #[cfg(test)]
-    pub(super) fn contains(&self, class: Class, order: u64, id: LaneId) -> bool {
+    pub fn contains(&self, class: Class, order: u64, id: LaneId) -> bool {
         self.lanes.contains(&(class, order, id))
     }
 

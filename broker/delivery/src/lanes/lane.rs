@@ -180,6 +180,11 @@ impl Lane {
         self.backlog.count() >= MIN_BACKLOG
     }
 
+    /// Whether it has several messages and has had no turn. Before its lookup, that is only possible.
+    pub const fn may_be_new(&self) -> bool {
+        self.round.is_none() && (self.backlog.count() > 1 || !self.is_resolved)
+    }
+
     pub fn is_quiet(&self) -> bool {
         let is_short = !self.has_backlog() || !self.kind.has_subject();
         Classes::FRESH.has(self.class) && is_short && !self.backlog.is_empty() && !self.is_side() && !self.is_restricted

@@ -18,6 +18,7 @@
 //! Each lane is filed under a [`Class`], so that no event has to look at lanes that it does not concern.
 
 mod backlog;
+mod bloom;
 mod bodies;
 mod calls;
 mod class;
@@ -26,6 +27,7 @@ mod files;
 mod groups;
 mod index;
 mod lane;
+mod latecomers;
 mod line;
 mod naming;
 mod pacer;
@@ -36,9 +38,11 @@ mod setback;
 mod sorting;
 mod topics;
 mod turns;
+mod unsorted;
 mod wait_end;
 
 pub use backlog::{Backlog, RUN_BYTES};
+pub use bloom::Bloom;
 pub use bodies::Bodies;
 pub use calls::{CallState, Calls, Job, OpenCall};
 pub use class::{Class, Classes, Rules, Timeline};

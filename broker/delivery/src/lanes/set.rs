@@ -3,7 +3,6 @@
 mod commit;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,10 +13,12 @@ use super::class::{Class, Classes, Rules};
 use super::groups::GroupEvent;
 use super::index::{Entry, Index};
 use super::lane::{Kind, Lane};
+use super::latecomers::Latecomers;
 use super::naming::{Group, LaneId, LaneMap};
 use super::pool::Pool;
 use super::sorting::Sorting;
 use super::turns::Turn;
+use super::unsorted::Unsorted;
 use super::wait_end::WaitEnd;
 use crate::ending::{How, Loss};
 use crate::ids::{Mark, Ordinal, Run, Span};
@@ -39,8 +40,8 @@ pub struct Lanes {
     discarded: Vec<(How, Span)>,
     /// The messages below this id were read before a truncation, which explains why they are gone.
     truncated_below: Ordinal,
-    /// The overflow lane, and the times of its first and its latest append.
-    overflow: Option<(LaneId, Range<Instant>)>,
+    overflow: Option<Box<Unsorted>>,
+    latecomers: Latecomers,
     /// That of the partition's earlier lanes, which have held back the unread messages too.
     partition_wait_end: WaitEnd,
     /// Rises with every change.
@@ -58,6 +59,7 @@ impl Lanes {
             discarded: Vec::new(),
             truncated_below: 0,
             overflow: None,
+            latecomers: Latecomers::default(),
             partition_wait_end: WaitEnd::NONE,
             revision: 0,
         }
@@ -94,6 +96,14 @@ impl Lanes {
 
     pub fn take_turn(&mut self, pool: Option<TopicId>, turn: Turn) {
         self.index.take_turn(pool, turn);
+    }
+
+    pub const fn latecomers(&self) -> &Latecomers {
+        &self.latecomers
+    }
+
+    pub fn note_latecomer(&mut self, task: Option<TopicId>, id: LaneId) {
+        self.latecomers.add(task, id);
     }
 
     pub const fn index(&self) -> &Index {
@@ -203,28 +213,29 @@ impl Lanes {
         candidates.find(|(_, lane)| !lane.backlog.front().is_empty() || lane.trouble().is_some())
     }
 
-    /// The lane that takes the messages of stored keys, while it has any. `read/overflow.rs` has its rules.
+    /// The lane that takes messages in place of their own lanes, while it has any. `read/overflow.rs` has its rules.
     pub fn overflow(&self) -> Option<(LaneId, &Lane)> {
-        let id = self.overflow.as_ref()?.0;
+        let id = self.overflow.as_ref()?.lane;
         let lane = self.get(id)?;
         (!lane.backlog.is_empty()).then_some((id, lane))
     }
 
-    pub fn overflow_growth(&self) -> Option<&Range<Instant>> {
-        self.overflow.as_ref().map(|(_, growth)| growth)
+    pub fn unsorted(&self) -> Option<&Unsorted> {
+        self.overflow().and(self.overflow.as_deref())
     }
 
-    /// Notes that this is the overflow lane, and has just grown.
-    pub fn note_overflow(&mut self, id: LaneId) {
-        let now = self.rules.now;
-        match &mut self.overflow {
-            Some((current, growth)) if *current == id => growth.end = now,
-            overflow => *overflow = Some((id, now..now)),
-        }
+    pub fn has_crowd(&self) -> bool {
+        self.unsorted().is_some_and(|unsorted| unsorted.has_crowd)
+    }
+
+    /// Notes that this is the overflow lane. If it is a new one, its filter gets this many bytes.
+    pub fn note_overflow(&mut self, id: LaneId, filter_bytes: usize) -> &mut Unsorted {
+        self.overflow.take_if(|unsorted| unsorted.lane != id);
+        self.overflow.get_or_insert_with(|| Box::new(Unsorted::new(id, filter_bytes, self.rules.now)))
     }
 
     /// Makes an ordinary former lane of the overflow lane.
-    pub const fn end_overflow(&mut self) {
+    pub fn end_overflow(&mut self) {
         self.overflow = None;
     }
 
@@ -343,6 +354,9 @@ impl Lanes {
     /// Moves the time forward, which makes the lanes that were waiting for it ready.
     pub fn advance(&mut self, now: Instant) {
         self.rules.now = self.rules.now.max(now);
+        if self.overflow.is_some() && self.overflow().is_none() {
+            self.end_overflow();
+        }
         while let Some((due, group)) = self.next_paced()
             && due <= self.rules.now
         {
@@ -390,6 +404,7 @@ impl Lanes {
         if self.map.is_empty() && self.index.common().is_empty() && self.index.topics().is_empty() {
             self.map = LaneMap::default();
             self.index = Index::default();
+            self.latecomers = Latecomers::default();
         }
         self.map.is_empty()
     }

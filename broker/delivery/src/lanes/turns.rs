@@ -47,6 +47,8 @@ pub struct Turns {
     has_retried: bool,
     /// The shortcuts since the last regular turn of the line.
     shortcuts: u8,
+    /// Changes with each turn of a new key. See `latecomers.rs`.
+    is_latecomer_due: bool,
 }
 
 impl Round {
@@ -97,6 +99,10 @@ impl Turns {
         self.has_retried
     }
 
+    pub const fn is_latecomer_due(self) -> bool {
+        self.is_latecomer_due
+    }
+
     pub const fn allows_shortcut(self) -> bool {
         self.shortcuts < MAX_PASSES
     }
@@ -126,7 +132,8 @@ impl Turns {
                 self.shortcuts = if turn.is_shortcut { self.shortcuts + 1 } else { 0 };
             }
             List::Retries => self.has_retried = true,
-            List::Single | List::New => {}
+            List::New => self.is_latecomer_due = !self.is_latecomer_due,
+            List::Single => {}
         }
     }
 }

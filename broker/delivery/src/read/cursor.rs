@@ -5,7 +5,7 @@ use hqueue_protocol::id::MessageId;
 use smallvec::SmallVec;
 
 use super::intake::{CACHED_CALLS, Intake, NEAR_MESSAGES, push_run, split};
-use super::overflow::{self, Overflow};
+use super::overflow::{self, Origin, Overflow};
 use super::passing::BacklogWatch;
 use super::restored::{Fate, Restored};
 use crate::chunk::{Chunk, Position};
@@ -13,6 +13,20 @@ use crate::fail::poison::condemn;
 use crate::ids::{Mark, Ordinal, Run, id_of, ordinal};
 use crate::lanes::{Bodies, Lane, Lanes};
 use crate::record::{self, Head, Record, Replay};
+
+/// A read that reaches the end of the partition with fewer messages is no part of a burst.
+const MIN_BURST: u32 = 64;
+
+/// What limits the lanes and bodies that a read adds.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadLimits {
+    /// The most bytes of a call.
+    pub call_bytes: usize,
+    /// The memory that the lanes may take.
+    pub allowance: usize,
+    /// The read is for the messages behind a backlog, so the keys of that need no lanes yet.
+    pub is_passing: bool,
+}
 
 /// The filter that the lanes were formed with.
 #[derive(Clone, Copy, Debug)]
@@ -205,8 +219,9 @@ impl Cursor {
         self.restored = self.restored.take().and_then(|restored| restored.up_to(id));
     }
 
-    /// Adds a chunk to the lanes. A call has up to `call_bytes`, and the lanes may take `allowance`.
-    pub fn append(&mut self, chunk: Chunk, mut intake: Intake<'_>, bodies: &mut Bodies, call_bytes: usize, allowance: usize) {
+    /// Adds a chunk to the lanes.
+    pub fn append(&mut self, chunk: Chunk, mut intake: Intake<'_>, bodies: &mut Bodies, limits: ReadLimits) {
+        let ReadLimits { call_bytes, allowance, is_passing } = limits;
         let unfinished = record::unfinished(intake.lanes, intake.record);
         let messages = chunk.messages();
         let bytes = chunk.bytes();
@@ -228,6 +243,7 @@ impl Cursor {
         let overflow = Overflow::new(intake.lanes, intake.record, allowance);
         // If regrouping has begun during the read, these messages have to follow those of the former lanes.
         let is_regrouping = record::has_former(intake.lanes, intake.record);
+        let skips_crowds = is_passing && !self.is_read_to_end && (self.has_unread || messages >= MIN_BURST);
         let mut late = None;
         for ((id, fate), slice) in parts {
             let run = Run { start: self.mark(), first: ordinal(slice.first), count: slice.count };
@@ -242,14 +258,22 @@ impl Cursor {
             } else if is_regrouping {
                 late = Some(overflow::append(intake.lanes, late, run, false));
                 continue;
-            } else if overflow.zip(id).is_some_and(|(overflow, key)| overflow.takes(intake.lanes, key, run, false)) {
-                continue;
             }
             let task = intake.task_of(&slice);
-            let calls = intake.add(id, &slice, |lane| {
+            let task_id = task.as_ref().map(|(topic, _)| topic.id);
+            if let Some((overflow, key)) = overflow.zip(id) {
+                let is_in_crowd = skips_crowds && task_id.is_some_and(|task| overflow.is_crowded(intake.lanes, task));
+                if overflow.takes(intake.lanes, key, run, Origin { is_moved: false, is_in_crowd }) {
+                    continue;
+                }
+            }
+            let (calls, may_be_new) = intake.add(id, &slice, |lane| {
                 push_run(lane, run, task);
-                cached_calls(lane, run)
+                (cached_calls(lane, run), lane.may_be_new())
             });
+            if let Some(id) = id.filter(|_| may_be_new && is_keyed) {
+                intake.lanes.note_latecomer(task_id, id);
+            }
             if !is_keyed || cached < calls * call_bytes {
                 cached += slice.bytes.len();
                 kept.push(slice);

@@ -12,8 +12,8 @@ pub mod reload;
 pub mod replay;
 mod restored;
 
-pub use cursor::Cursor;
+pub use cursor::{Cursor, ReadLimits};
 pub use depth::ReloadDepth;
 pub use floor::Floor;
-pub use intake::{Intake, NEAR_MESSAGES, split};
+pub use intake::{Intake, split};
 pub use restored::{Fate, Restored};

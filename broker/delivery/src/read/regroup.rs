@@ -6,8 +6,8 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
-use super::intake::{Intake, from_id, split};
-use super::overflow::Overflow;
+use super::intake::{Intake, from_id, push_run, split};
+use super::overflow::{Origin, Overflow};
 use super::{absence, reload};
 use crate::chunk::Chunk;
 use crate::ending::{How, Loss};
@@ -51,6 +51,8 @@ pub fn apply(mut intake: Intake<'_>, from: MessageId, mut chunk: Chunk, max_byte
         let taken = part.map_or(head, |(_, slice)| head.below(ordinal(slice.last) + 1));
         let mut run = taken.from(part.map_or(Ordinal::MAX, |(_, slice)| ordinal(slice.first)));
         let is_overflow = intake.lanes.overflow().is_some_and(|(id, _)| id == source);
+        let origin =
+            Origin { is_moved: true, is_in_crowd: overflow.is_some_and(|overflow| overflow.was_crowded(intake.lanes, lane)) };
         let setback = lane.setback.clone();
         let sent = lane.sent;
         intake.lanes.update(source, |lane| {
@@ -69,7 +71,7 @@ pub fn apply(mut intake: Intake<'_>, from: MessageId, mut chunk: Chunk, max_byte
         }
         if let Some(((id, _), slice)) = part
             && run.count > 0
-            && (is_overflow || !overflow.zip(*id).is_some_and(|(overflow, key)| overflow.takes(intake.lanes, key, run, true)))
+            && (is_overflow || !overflow.zip(*id).is_some_and(|(overflow, key)| overflow.takes(intake.lanes, key, run, origin)))
         {
             add_moved(&mut intake, *id, slice, run, setback.as_deref().map(|setback| (setback, head.first)), sent);
         }
@@ -97,6 +99,9 @@ fn add_moved(
             continue;
         }
         let id = if part.first < dead_to { None } else { id };
+        let task = intake.task_of(slice);
+        let task_id = task.as_ref().map(|(topic, _)| topic.id);
+        let mut may_be_new = false;
         let add = |lane: &mut Lane| {
             if is_own
                 && lane.backlog.is_empty()
@@ -108,7 +113,8 @@ fn add_moved(
                 lane.setback = Some(Box::new(Setback { suspect_to, deferred_to, ..setback.clone() }));
             }
             lane.sent = lane.sent.max(sent);
-            lane.backlog.push(part);
+            push_run(lane, part, task);
+            may_be_new = lane.may_be_new();
             lane.is_changed = true;
             lane.is_linked = true;
         };
@@ -116,6 +122,9 @@ fn add_moved(
             intake.add_apart(id, slice, add);
         } else {
             intake.add(id, slice, add);
+        }
+        if let Some(id) = id.filter(|_| may_be_new) {
+            intake.lanes.note_latecomer(task_id, id);
         }
     }
 }

@@ -17,8 +17,11 @@ const LISTED: usize = 20;
 pub fn evict(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allowance: usize, is_complete: bool) {
     let count = lanes.len();
     let keep = |lane: &Lane| runs_to_keep(lane, count, allowance);
+    // The state of an unsorted job is only known while its run is in memory.
+    let has_crowd = lanes.has_crowd();
+    let stays_whole = |lane: &Lane| has_crowd && lane.is_unsorted() && lane.backlog.bytes() < allowance / 4;
     lanes.adjust_where(
-        |lane| !lane.is_in_write && lane.backlog.can_trim(keep(lane)),
+        |lane| !lane.is_in_write && !stays_whole(lane) && lane.backlog.can_trim(keep(lane)),
         |lane| lane.backlog.trim(keep(lane), lane.needed_to.max(lane.flight.unwrap_or(0))),
     );
     evict_lanes(record, lanes, evicts_quiet, allowance);
@@ -77,6 +80,9 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allow
         return;
     }
     let mut staying = largest_waiting(lanes);
+    let latecomers = lanes.latecomers().iter().filter(|id| lanes.get(*id).is_some_and(|lane| lane.class == Class::NEW));
+    // With very little memory, they must not fill it either.
+    staying.extend(latecomers.take(lanes.len() / 16));
     // The checkpoint needs the oldest lane. One whose first run is not loaded can have the same place as another.
     let oldest = lanes.index().oldest().map(|(place, _)| place);
     staying.extend(lanes.index().by_place(0).take_while(|(place, _)| Some(*place) == oldest).map(|(_, id)| id));

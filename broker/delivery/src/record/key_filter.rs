@@ -2,7 +2,7 @@
 //!
 //! It is a Bloom filter, which cannot forget a key. So it is built again from the record when it has become too full.
 
-use crate::lanes::LaneId;
+use crate::lanes::{Bloom, LaneId};
 
 /// With four bits in each of two words for a key, about one other key in 50,000 is then mistaken for a stored one.
 const KEYS_PER_WORD: usize = 2;
@@ -14,7 +14,7 @@ const MIN_WORDS: usize = 16;
 
 #[derive(Debug)]
 struct Bits {
-    words: Box<[u64]>,
+    bloom: Bloom,
     keys: usize,
     /// One of its keys has finished a message, and so may no longer be waiting.
     has_progress: bool,
@@ -30,28 +30,11 @@ pub struct KeyFilter {
 
 impl Bits {
     fn new(words: usize) -> Self {
-        Self { words: vec![0; words].into(), keys: 0, has_progress: false }
-    }
-
-    /// A lane's name is a hash, so each half of it can supply the index of a word and the positions of four bits.
-    fn locate(&self, id: LaneId) -> [(usize, u64); 2] {
-        [id as u64, (id >> u64::BITS) as u64].map(|half| {
-            let index = (half >> u32::BITS) as usize % self.words.len();
-            (index, half.to_le_bytes().iter().take(4).fold(0, |mask, byte| mask | 1 << (byte % 64)))
-        })
-    }
-
-    fn has(&self, id: LaneId) -> bool {
-        self.locate(id).into_iter().all(|(index, mask)| self.words.get(index).is_none_or(|word| word & mask == mask))
+        Self { bloom: Bloom::new(words), keys: 0, has_progress: false }
     }
 
     fn insert(&mut self, id: LaneId) {
-        self.keys += usize::from(!self.has(id));
-        for (index, mask) in self.locate(id) {
-            if let Some(word) = self.words.get_mut(index) {
-                *word |= mask;
-            }
-        }
+        self.keys += usize::from(self.bloom.insert(id));
     }
 }
 
@@ -67,7 +50,7 @@ impl KeyFilter {
     }
 
     pub fn may_have(&self, id: LaneId) -> bool {
-        self.current.as_ref().is_none_or(|bits| bits.has(id))
+        self.current.as_ref().is_none_or(|bits| bits.bloom.has(id))
     }
 
     pub fn insert(&mut self, id: LaneId) {
@@ -82,17 +65,19 @@ impl KeyFilter {
     /// Notes that a stored lane has finished a message.
     pub fn note_progress(&mut self, id: LaneId) {
         for bits in self.current.iter_mut().chain(self.next.as_mut().map(|(bits, _)| bits)) {
-            bits.has_progress |= bits.has(id);
+            bits.has_progress |= bits.bloom.has(id);
         }
     }
 
     /// Whether a key that it may have is all but certain to be still waiting for its first message to finish.
     pub fn has_only_waiting(&self) -> bool {
-        self.current.as_ref().is_some_and(|bits| !bits.has_progress && bits.keys <= MAX_PRECISE_KEYS_PER_WORD * bits.words.len())
+        self.current
+            .as_ref()
+            .is_some_and(|bits| !bits.has_progress && bits.keys <= MAX_PRECISE_KEYS_PER_WORD * bits.bloom.words())
     }
 
     pub fn bytes(&self) -> usize {
-        self.current.iter().chain(self.next.iter().map(|(bits, _)| bits)).map(|bits| size_of_val(&*bits.words)).sum()
+        self.current.iter().chain(self.next.iter().map(|(bits, _)| bits)).map(|bits| bits.bloom.bytes()).sum()
     }
 
     /// Starts a new filter if that would be much better for a record with this many lanes.
@@ -102,7 +87,7 @@ impl KeyFilter {
         // A filter is replaced only by one of twice its size, so the last one has to take all the room.
         let words = if 2 * wanted > most { most } else { wanted }.max(MIN_WORDS);
         let is_outdated = |bits: &Bits| {
-            bits.keys > KEYS_PER_WORD * bits.words.len() && (words >= 2 * bits.words.len() || bits.keys > 2 * lanes)
+            bits.keys > KEYS_PER_WORD * bits.bloom.words() && (words >= 2 * bits.bloom.words() || bits.keys > 2 * lanes)
         };
         if self.next.is_none() && self.current.as_ref().is_none_or(is_outdated) {
             self.next = Some((Bits::new(words), 0));

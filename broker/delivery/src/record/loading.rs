@@ -292,10 +292,6 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         let next = if rows.len() < query.limit { None } else { cursors.last().map(|(order, id)| (*order, id.saturating_add(1))) };
         if query.purpose == Purpose::Keys {
             self.record.keys.build(cursors.iter().map(|(_, id)| *id), next.map(|(_, id)| id));
-            if next.is_none() {
-                // The new filter may lack keys that the overflow lane has messages of.
-                self.lanes.end_overflow();
-            }
             return Ok(());
         }
         for ((_, id), (_, value)) in cursors.iter().zip(rows) {

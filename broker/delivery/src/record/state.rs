@@ -222,7 +222,7 @@ impl Record {
 
     /// Keeps the filter of keys useful as lanes come and go.
     pub(super) fn review_keys(&mut self, lanes: &Lanes, allowance: usize) {
-        if self.unloaded_lanes() == 0 && lanes.overflow().is_none() {
+        if self.unloaded_lanes() == 0 {
             self.keys = KeyFilter::empty();
         } else if lanes.rules().ordering != hqueue_metadata::Ordering::None {
             // Two filters exist while one is built, and together they get at most a quarter of the memory.

@@ -196,8 +196,11 @@ impl<'a> Details<'a> {
             holder = lanes.iter().find(|(_, lane)| lane.backlog.may_hold(ordinal(id)));
         }
         let holder = holder.map(|(_, lane)| lane);
-        let mut candidates = holder.into_iter().chain(name.and_then(|name| overflow::lane_for(lanes, record, name)));
-        let is_unsorted = candidates.any(|lane| lane.is_unsorted() && lane.backlog.may_hold(ordinal(id)));
+        let mut candidates = holder.into_iter().chain(name.and_then(|name| overflow::lane_for(lanes, name)));
+        let unsorted = candidates.find(|lane| lane.is_unsorted() && lane.backlog.may_hold(ordinal(id)));
+        let is_unsorted = unsorted.is_some();
+        let is_surely_unfinished =
+            id > cursor.end().id || unsorted.is_some_and(|lane| lane.backlog.is_known_to_hold(ordinal(id)));
         let lane = holder.filter(|lane| !lane.is_unsorted()).or(own);
         let is_known = record.is_none_or(|record| record.absent().is_empty()) || (is_loaded && !must_search);
         let is_finished = if id <= self.floor.checkpoint().id {
@@ -213,7 +216,7 @@ impl<'a> Details<'a> {
         let mut topics = message.map(|message| message.topic).into_iter().chain(awaited);
         MessageReport {
             is_finished,
-            is_in_doubt: id <= cursor.end().id && (!is_known || is_unsorted || lane.is_some_and(|lane| !lane.is_resolved)),
+            is_in_doubt: !is_surely_unfinished && (!is_known || is_unsorted || lane.is_some_and(|lane| !lane.is_resolved)),
             unserved: topics.find_map(|topic| Some((lanes.roster().why_unserved(TopicId::of(topic))?, topic.into()))),
             awaited_job: main.and_then(|main| awaited_job(lanes, Group::of_parallel(main)?)),
             place_in_lane: lane.and_then(|lane| place_in_lane(lanes, lane, id)),
@@ -228,7 +231,7 @@ impl<'a> Details<'a> {
         // The named lanes of a parallel key cannot be looked up in the key filter.
         let unsorted = match Group::of_parallel(main) {
             Some(_) => lanes.overflow().map(|(_, lane)| lane),
-            None => overflow::lane_for(lanes, record, main),
+            None => overflow::lane_for(lanes, main),
         };
         let (ids, next) = page.lanes(lanes, record, cursor.mark().after);
         let mut backlog = KeyBacklog { unsorted_from: unsorted.map(|lane| id_of(lane.first())), next, ..KeyBacklog::default() };

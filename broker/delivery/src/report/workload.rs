@@ -71,6 +71,9 @@ fn barrier(room: Room<'_>) -> Option<&Lane> {
 
 /// Whether the lane's messages that are not in a call wait for more than a consumer or their turn.
 fn waits(lanes: &Lanes, lane: &Lane, time: u64) -> bool {
+    if lane.is_unsorted() {
+        return !lanes.has_crowd() || !lanes.roster().paused.is_empty();
+    }
     // Without a consumer, no timer moves a lane out of its timed class.
     let is_due = lane.class.is_ready() || (lane.class.is_timed() && lane.order <= time);
     // An ordered key is charged only when its call ends.

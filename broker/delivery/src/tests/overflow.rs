@@ -43,9 +43,13 @@ fn after_a_crash_a_quiet_key_still_does_not_wait_for_the_sorting() {
 #[test]
 fn unsorted_messages_count_as_unfinished_and_are_counted_when_they_disappear() {
     let mut model = overflowing();
-    let details = model.delivery.details();
     for (number, message) in model.log.iter().enumerate().skip(3 * KEYS as usize) {
         let key = message.key.to_be_bytes();
+        if model.delivery.details().key(KeyPage::first(&key)).unsorted_from.is_none() {
+            let queries = model.delivery.queries(Rows::Key(KeyPage::first(Vec::leak(key.into()))), model.now);
+            model.disk.scan(&mut model.delivery, queries, model.now).unwrap();
+        }
+        let details = model.delivery.details();
         let is_quiet = QUIET.contains(&message.key);
         assert_eq!(
             details

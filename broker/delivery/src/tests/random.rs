@@ -122,6 +122,34 @@ fn nothing_is_forgotten_while_deferred_keys_keep_sending() {
     assert!(overflows > 0);
 }
 
+#[test]
+fn nothing_is_forgotten_while_a_crowd_is_sorted() {
+    let mut crowds = 0;
+    for seed in seeds(3) {
+        let mut model = model(6 * seed);
+        model.memory = fastrand::usize(20..100) * LANE_BYTES;
+        model.workers.set(&[(&[0, 1], 2)]);
+        model.task_of = |_| u8::from(fastrand::u8(..20) == 0);
+        model.call_messages = 2;
+        for _ in 0..6 {
+            model.set_ordering(Ordering::Key);
+            model.regroup_steps = fastrand::usize(..20);
+            model.put((0..800).map(|_| fastrand::u32(..3000)));
+            model.run(fastrand::u32(200..300));
+            crowds += u32::from(
+                (0..100_u32).any(|key| model.delivery.details().key(KeyPage::first(&key.to_be_bytes())).unsorted_from.is_some()),
+            );
+            if fastrand::u8(..4) == 0 {
+                model.crash_beside_workers();
+            }
+            disturb(&mut model, 2);
+        }
+        model.workers = Default::default();
+        recover(&mut model);
+    }
+    assert!(crowds > 0);
+}
+
 /// The model also fails if a key exceeds its limit, or occurrences of a schedule overlap.
 #[test]
 fn nothing_is_forgotten_in_parallel_lanes() {

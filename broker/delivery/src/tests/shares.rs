@@ -116,3 +116,103 @@ fn a_stored_backlog_drains_while_the_record_cannot_be_written() {
         assert!(model.most_memory < 2 * LITTLE_MEMORY, "{}", model.most_memory);
     }
 }
+
+/// A newsletter to 2,000 users has been read, and most of it is not sorted yet.
+fn crowded(per_key: u32) -> Model {
+    let mut model = model(per_key);
+    model.memory = LITTLE_MEMORY;
+    model.regroup_steps = 0;
+    model.put(0..2000);
+    model.run(310);
+    model
+}
+
+#[test]
+fn another_task_does_not_wait_until_a_crowd_is_stored() {
+    for (per_key, restarts) in [(1, false), (1, true), (8, false)] {
+        let mut model = crowded(per_key);
+        if restarts {
+            model.restart();
+            while !model.delivery.report().phase.reads() {
+                model.regroup_steps = 1;
+                model.run(20);
+            }
+            model.run(10);
+        }
+        model.put([TOPIC + 1, 1500]);
+        model.run(100);
+        assert_eq!(model.longest_wait(TOPIC + 1..=TOPIC + 1), 30, "{per_key} per key, restart: {restarts}");
+        assert!(model.disk.rows.len() < 3000, "{} rows", model.disk.rows.len());
+        model.regroup_steps = usize::MAX;
+        model.drain();
+        assert!(model.log.iter().all(|job| job.consumed.len() == 1) && model.most_memory < 2 * LITTLE_MEMORY);
+    }
+}
+
+#[test]
+fn the_unsorted_jobs_of_a_crowd_are_known_to_be_ready() {
+    let model = crowded(1);
+    let details = model.delivery.details();
+    let report = details.message(log::id_of(1500), model.message(1500).messages().flatten().next().as_ref(), true, model.now);
+    assert!(!report.is_finished && !report.is_in_doubt);
+    assert!(details.workload(model.now, 0).ready > 1400);
+}
+
+#[test]
+fn an_unsorted_crowd_drains_while_the_record_cannot_be_written() {
+    for steps in [0, 3, 20] {
+        let mut model = crowded(1);
+        model.regroup_steps = steps;
+        model.run(20);
+        model.regroup_steps = usize::MAX;
+        model.run_unwritable(8000);
+        assert_eq!(model.delivery.report().unfinished, 0, "after {steps} steps");
+        model.drain();
+    }
+}
+
+#[test]
+fn a_job_behind_its_users_newsletter_passes_a_flood_of_other_such_jobs() {
+    for memory in [usize::MAX, LITTLE_MEMORY] {
+        let mut model = model(1);
+        model.workers.set(&[(&[0, 1, 2], 16)]);
+        model.memory = memory;
+        model.put(0..4000);
+        model.run(500);
+        model.task_of = |_| 1;
+        model.put(1000..2000);
+        model.run(10);
+        model.task_of = |_| 2;
+        model.put([3900]);
+        model.task_of = |_| 1;
+        model.put(2000..2020);
+        model.run(2000);
+        let reset = &model.log[5001];
+        let wait = reset.consumed[0] - reset.put;
+        assert!(wait < 4 * JOB, "{wait:?} with {memory} bytes");
+    }
+}
+
+#[test]
+fn a_new_customer_does_not_wait_for_the_first_turns_of_a_crowd() {
+    for (per_key, memory) in [(1, usize::MAX), (u32::MAX, LITTLE_MEMORY)] {
+        let mut model = model(per_key);
+        model.memory = memory;
+        model.put((0..9000).map(|n| n % 3000));
+        model.run(510);
+        model.put([*QUIET.start(); 8]);
+        model.run(31);
+        assert_eq!(model.log[9001].consumed.len(), 1, "{per_key} per key");
+    }
+}
+
+#[test]
+fn quick_jobs_of_ordered_keys_with_two_tasks_are_read_only_a_few_times() {
+    let mut model = model(1);
+    model.call_messages = 1000;
+    model.call_time = Box::new(|_| Duration::from_micros(200));
+    model.task_of = |_| fastrand::u8(..2);
+    model.put((0..30_000).map(|_| fastrand::u32(..250)));
+    model.drain();
+    assert!(model.reads < 3 * 30_000, "{} reads, {} calls", model.reads, model.sent_calls);
+}

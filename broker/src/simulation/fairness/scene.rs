@@ -111,7 +111,7 @@ pub(super) async fn put(clients: &[RpcClient], first: usize, burst: &[Job]) {
         let mut message = Label { key: 0, number: number.try_into().unwrap() }.message(0);
         message.topic = Some(topic(job.task));
         message.headers = job.key.header().map(|key| [(KEY_HEADER.to_owned(), key)].into());
-        let partition = job.key.partition(partitions).unwrap_or_else(|| fastrand::u16(..partitions).cast_signed());
+        let partition = job.key.partition(partitions).unwrap_or_else(|| (number % clients.len()).try_into().unwrap());
         batches.entry(partition).or_default().push(message);
     }
     let puts = batches.into_iter().zip(clients).map(async |((partition, messages), client)| {

@@ -11,6 +11,8 @@ use super::workload::{Job, Key, REACTION, TURN, Workload};
 
 /// The partitions store their parts of a burst within this time, so waits that begin this close together have no order.
 const PUT_TIME: Duration = Duration::from_millis(200);
+/// With only one task, a partition reads no further than this many unique keys. Any later job queues behind them, as the manual says.
+const READ_AHEAD: usize = 2000;
 
 /// A period in which a key has a waiting job and no running one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +30,7 @@ pub(super) struct Wait {
 /// All waits of a finished run, each with the keys that had it. The unserved keys of a burst have the same one.
 pub(super) type Waits = BTreeMap<Wait, Vec<Key>>;
 
-pub(super) fn waits(run: &Workload) -> Waits {
+pub(super) fn waits(run: &Workload, partition_of: impl Fn(Key) -> Option<i16>) -> Waits {
     let mut by_key = BTreeMap::<Key, Vec<&Job>>::new();
     for job in &run.jobs {
         by_key.entry(job.key).or_default().push(job);
@@ -36,7 +38,7 @@ pub(super) fn waits(run: &Workload) -> Waits {
     let mut waits = Waits::new();
     for (key, mut jobs) in by_key {
         jobs.sort_by_key(|job| job.start.unwrap_or(run.end));
-        let partition = key.partition(run.partitions);
+        let partition = partition_of(key);
         let mut busy_until = Duration::ZERO;
         for (index, job) in jobs.iter().enumerate() {
             let from = job.arrival.max(busy_until);
@@ -68,7 +70,8 @@ impl Wait {
     pub(super) fn ideal_turns(&self, run: &Workload, all: &Waits) -> usize {
         let rivals = all.iter().filter(|(other, _)| other.task == self.task && other.from < self.to && self.from < other.to);
         let neighbours = rivals.clone().filter(|(other, _)| self.shares_partition_with(other));
-        self.turns_among(rivals).max(self.turns_among(neighbours) * usize::from(run.partitions))
+        let has_one_task = run.jobs.iter().all(|job| run.task_of(job) == self.task);
+        self.turns_among(rivals, false).max(self.turns_among(neighbours, has_one_task) * usize::from(run.partitions))
     }
 
     fn shares_partition_with(&self, other: &Self) -> bool {
@@ -80,7 +83,7 @@ impl Wait {
     }
 
     /// `rivals` includes this wait.
-    fn turns_among<'a>(&self, rivals: impl Iterator<Item = (&'a Self, &'a Vec<Key>)>) -> usize {
+    fn turns_among<'a>(&self, rivals: impl Iterator<Item = (&'a Self, &'a Vec<Key>)>, may_be_unread: bool) -> usize {
         let mut line = BTreeSet::<Key>::new();
         let mut newcomers = 0;
         let mut earlier_newcomers = 0;
@@ -93,7 +96,8 @@ impl Wait {
                 earlier_newcomers += if rival.from <= self.from + PUT_TIME { keys.len() } else { 0 };
             }
         }
-        let as_newcomer = if self.is_newcomer() { turns_of_newcomer(earlier_newcomers) } else { 0 };
+        let is_unread = may_be_unread && earlier_newcomers >= READ_AHEAD;
+        let as_newcomer = if self.is_newcomer() || is_unread { turns_of_newcomer(earlier_newcomers) } else { 0 };
         let in_line = if self.was_idle { 0 } else { turns_in_line(line.len(), newcomers) };
         as_newcomer.max(in_line)
     }
