@@ -94,6 +94,12 @@ pub struct Lane {
     pub is_parked: bool,
 }
 
+impl Stored {
+    pub const fn is_ready_below(self, place: Ordinal) -> bool {
+        self.class.is_ready() && self.place < place
+    }
+}
+
 impl Kind {
     pub const fn is_loose(self) -> bool {
         matches!(self, Self::Loose | Self::Detached)

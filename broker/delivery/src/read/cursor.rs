@@ -145,7 +145,7 @@ impl Cursor {
     /// Notes when a backlog begins and ends, and how quickly its messages finish.
     #[inline]
     pub fn watch_backlog(&mut self, lanes: &Lanes, record: Option<&Record>) {
-        if lanes.rules().ordering != Ordering::Key || !BacklogWatch::is_needed(lanes, self.has_unread) {
+        if lanes.rules().ordering != Ordering::Key || !BacklogWatch::is_needed(lanes, record, self.has_unread) {
             return self.forget_backlog();
         }
         let finished = self.offset.saturating_sub(record::unfinished(lanes, record));

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::lanes::{LaneId, Lanes};
+use crate::record::Record;
 
 /// With fewer messages that are ready, and none unread, there is no backlog.
 const MIN_MESSAGES: u64 = 64;
@@ -40,8 +41,10 @@ pub struct BacklogWatch {
 
 impl BacklogWatch {
     /// Messages that wait for a time are no backlog, and must not keep an old sample in use when one begins.
-    pub fn is_needed(lanes: &Lanes, has_unread: bool) -> bool {
-        has_unread || lanes.index().tally().ready_messages >= MIN_MESSAGES
+    pub fn is_needed(lanes: &Lanes, record: Option<&Record>, has_unread: bool) -> bool {
+        has_unread
+            || lanes.index().tally().ready_messages >= MIN_MESSAGES
+            || record.is_some_and(|record| record.has_absent_clean(lanes))
     }
 
     pub fn new(offset: u64, finished: u64, now: Instant) -> Self {

@@ -26,6 +26,8 @@ pub struct Absent {
     pub(super) parts: BTreeMap<Class, Part>,
     /// Every older lane is in memory. It is `None` exactly if no lane is absent.
     pub(super) oldest: Option<Cursor>,
+    /// The same for the lanes of ready classes, but it may stay set after the last of them.
+    pub(super) ready_from: Option<Cursor>,
 }
 
 impl Absent {
@@ -39,7 +41,7 @@ impl Absent {
         };
         let lanes = head.lanes.values().try_fold(0, |sum: u64, count| sum.checked_add(*count))?;
         let parts = head.lanes.iter().map(part).collect::<Option<_>>()?;
-        Some(Self { messages: head.messages, lanes, parts, oldest: (lanes > 0).then_some(START) })
+        Some(Self { messages: head.messages, lanes, parts, oldest: (lanes > 0).then_some(START), ready_from: Some(START) })
     }
 
     pub const fn is_empty(&self) -> bool {
@@ -49,6 +51,11 @@ impl Absent {
     /// No absent lane is older than this.
     pub fn oldest(&self) -> Option<Ordinal> {
         self.oldest.map(|(place, _)| place)
+    }
+
+    /// No absent lane of a ready class is older than this.
+    pub(super) fn oldest_ready(&self) -> Option<Cursor> {
+        Some(self.oldest?.max(self.ready_from?))
     }
 
     /// Whether most of them wait for a time, an operator or a worker.
@@ -85,6 +92,9 @@ impl Absent {
         part.count += 1;
         part.cursor = part.cursor.min(cursor);
         self.oldest = Some(self.oldest.unwrap_or((stored.place, id)).min((stored.place, id)));
+        if stored.class.is_ready() {
+            self.ready_from = self.ready_from.into_iter().chain([(stored.place, id)]).min();
+        }
         self.lanes += 1;
         self.messages += stored.count;
     }

@@ -33,6 +33,8 @@ pub struct Census {
     /// The parts of backlogs that are only in pieces.
     gaps: Vec<(LaneId, Range<Ordinal>)>,
     next_lane: Option<Cursor>,
+    /// The rows of ready lanes below this place are [leftovers](super::leftovers).
+    leftovers_below: Ordinal,
     /// Messages with lower ids are finished, even if a row still names them.
     start: Ordinal,
     /// Messages from this id on are not listed.
@@ -49,6 +51,7 @@ impl Census {
             known: lanes.iter().filter(|(_, lane)| lane.is_resolved).map(|(id, _)| id).collect(),
             gaps: Vec::new(),
             next_lane: record.and_then(|record| record.absent.oldest),
+            leftovers_below: record.map_or(0, |record| record.leftovers.limit()),
             start: ordinal(checkpoint).saturating_add(1),
             stop: ordinal(stop),
         };
@@ -127,7 +130,10 @@ impl Census {
             let (place, id) = Index::Age.cursor_of(key)?;
             self.next_lane = Some((place, id.saturating_add(1)));
             if !self.known.contains(&id) {
-                self.add_lane(id, &decode_lane(value, self.timeline)?.0);
+                let (lane, _) = decode_lane(value, self.timeline)?;
+                if !lane.stored?.is_ready_below(self.leftovers_below) {
+                    self.add_lane(id, &lane);
+                }
             }
         }
         if rows.len() < LANES_PER_SCAN || self.next_lane.is_some_and(|(place, _)| place >= self.stop) {

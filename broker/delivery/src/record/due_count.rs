@@ -106,7 +106,8 @@ mod tests {
                 let (lane, _) = decode_lane(value, timeline).unwrap();
                 let is_due =
                     lane.class.is_ready() || (lane.class.is_timed() && lane.stored.unwrap().order <= timeline.time_of(now));
-                if is_due && !record.leftovers.covers(place) && lanes.get(id).is_none_or(|lane| !lane.is_resolved) {
+                if is_due && !record.leftovers.covers(lane.stored.unwrap()) && lanes.get(id).is_none_or(|lane| !lane.is_resolved)
+                {
                     *expected.entry(lane.topic_id()).or_default() += lane.backlog.count();
                     assert!(self.topics[&lane.topic_id()].earliest_ms() <= Some(lane.wait_end.due_ms(place, self.origin_ms)));
                 }

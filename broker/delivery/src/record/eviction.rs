@@ -116,7 +116,7 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allow
 fn evict_lane(record: &mut Record, lanes: &mut Lanes, id: LaneId) {
     let is_evictable = |lane: &&Lane| lane.is_stored() && !lane.is_lent && lane.flight.is_none() && !lane.is_unsorted();
     let Some(lane @ &Lane { stored: Some(stored), kind, .. }) = lanes.get(id).filter(is_evictable) else { return };
-    if record.leftovers.covers(stored.place) {
+    if record.leftovers.covers(stored) {
         return;
     }
     record.due.add(id, lane);

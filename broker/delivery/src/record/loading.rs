@@ -43,6 +43,8 @@ enum Purpose {
     Next(Index),
     Sweep(Class, Cursor),
     Leftovers,
+    /// The oldest lanes of ready classes. Other rows are passed over.
+    OldestReady,
     Lookup(LaneId),
     Pieces(LaneId),
     Keys,
@@ -156,7 +158,10 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     let may_fit = index.tally().bytes < allowance / 4 && absent.lanes > absent.count(Class::PARKED);
     // See `leftovers.rs`.
     let is_failing = record.drop_at.is_some();
-    let needs_oldest = !record.knows_oldest(lanes) || needs_letters || may_fit || (is_failing && record.has_absent_clean(lanes));
+    let needs_oldest = !record.knows_oldest(lanes) || needs_letters || may_fit;
+    let ready = absent.oldest_ready().filter(|_| has_room && is_failing && record.has_absent_clean(lanes));
+    let ready = ready.filter(|from| !has_clean_before(lanes, *from, sizes.page));
+    let ready = ready.map(|from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::OldestReady));
     let leftovers = record.leftovers.rows.oldest.filter(|_| has_room && !is_failing);
     let leftovers = leftovers.map(|from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Leftovers));
     let oldest = if needs_oldest && has_room { absent.oldest } else { None };
@@ -176,7 +181,7 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
         index.groups().filter(|_| has_room).into_iter().flat_map(move |groups| parked_queries(*token, None, groups, sizes));
     let mut pools = if has_room && !index.topics().is_empty() { pool_queries(*token, lanes, allowance) } else { Vec::new() };
     pools.retain(|query| !(is_failing && matches!(query.purpose, Purpose::Pool(_, class) if class.is_clean())));
-    lookups.chain(pieces).chain(oldest).chain(parked).chain(classes).chain(pools).chain(leftovers).chain(keys)
+    lookups.chain(pieces).chain(oldest).chain(ready).chain(parked).chain(classes).chain(pools).chain(leftovers).chain(keys)
 }
 
 /// The topics' pools whose first lanes stay in memory. Together they keep as many as the common pool, so this also returns the
@@ -212,6 +217,15 @@ fn parked_queries(token: Token, topic: Option<TopicId>, groups: &Groups, sizes: 
     let wanted = groups.parking().wanted().take(sizes.low.saturating_sub(groups.side_fronts()));
     let limit = sizes.page / (wanted.clone().count() + groups.side_fronts()).max(1);
     wanted.map(move |from| Query::of_group(token, Index::Class(Class::PARKED), topic, from, limit))
+}
+
+/// Whether this many older lanes wait in memory for nothing but their turn.
+fn has_clean_before(lanes: &Lanes, limit: Cursor, count: usize) -> bool {
+    let older = lanes.pools_for(None).flat_map(|(_, pool)| {
+        let classes = pool.files().classes().and(Classes::CLEAN);
+        classes.iter().flat_map(move |class| pool.files().iter(class, 0).take_while(move |lane| *lane < limit))
+    });
+    older.take(count).count() == count
 }
 
 fn is_running_low(class: Class, part: &Part, lanes: &Lanes, sizes: Sizes) -> bool {
@@ -256,7 +270,7 @@ pub fn count_due(record: &mut Record, lanes: &Lanes, query: &Query, rows: &[Row]
         record.due.advance(class, (order, id.saturating_add(1)));
         if lanes.get(id).is_none_or(|lane| !lane.is_resolved) {
             let (lane, _) = decode_lane(value, lanes.rules().timeline).ok_or(Damaged("a lane cannot be decoded"))?;
-            if !lane.stored.is_some_and(|stored| record.leftovers.covers(stored.place)) {
+            if !lane.stored.is_some_and(|stored| record.leftovers.covers(stored)) {
                 record.due.add(id, &lane);
             }
         }
@@ -285,7 +299,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             Purpose::Pool(..) => Index::Class(Class::PARKED),
             Purpose::Sweep(class, _) => Index::Class(class),
             Purpose::Lookup(_) | Purpose::Keys => Index::Key,
-            Purpose::Inspect | Purpose::Leftovers => Index::Age,
+            Purpose::Inspect | Purpose::Leftovers | Purpose::OldestReady => Index::Age,
         };
         let cursors: Option<Vec<Cursor>> = rows.iter().map(|(key, _)| index.cursor_of(key)).collect();
         let cursors = cursors.ok_or(Damaged("a row has an invalid key"))?;
@@ -295,13 +309,17 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             return Ok(());
         }
         for ((_, id), (_, value)) in cursors.iter().zip(rows) {
-            self.admit(*id, value)?;
+            self.admit(*id, value, query.purpose)?;
         }
         let absent = &mut self.record.absent;
         let cursor = match query.purpose {
             Purpose::Next(Index::Class(class)) => absent.parts.get_mut(&class).map(|part| &mut part.cursor),
             Purpose::Next(_) => absent.oldest.as_mut(),
             Purpose::Leftovers => self.record.leftovers.rows.oldest.as_mut(),
+            Purpose::OldestReady => {
+                absent.ready_from = next;
+                None
+            }
             Purpose::Sweep(class, from) => {
                 // Another event may have restarted the sweep.
                 if let Some(part) = absent.parts.get_mut(&class)
@@ -333,13 +351,16 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         Ok(())
     }
 
-    fn admit(&mut self, id: LaneId, value: &[u8]) -> Result<(), Damaged> {
+    fn admit(&mut self, id: LaneId, value: &[u8], purpose: Purpose) -> Result<(), Damaged> {
         // What memory has is newer than any row.
         if self.lanes.get(id).is_some_and(|lane| lane.is_resolved) {
             return Ok(());
         }
         let (mut lane, epoch) = decode_lane(value, self.lanes.rules().timeline).ok_or(Damaged("a lane cannot be decoded"))?;
-        let is_leftover = lane.stored.is_some_and(|stored| self.record.leftovers.covers(stored.place));
+        if purpose == Purpose::OldestReady && !lane.class.is_ready() {
+            return Ok(());
+        }
+        let is_leftover = lane.stored.is_some_and(|stored| self.record.leftovers.covers(stored));
         let counts = if is_leftover { &mut self.record.leftovers.rows } else { &mut self.record.absent };
         lane.stored.and_then(|stored| counts.remove(stored)).ok_or(Damaged("it has a lane that its head lacks"))?;
         if is_leftover {

@@ -186,7 +186,7 @@ fn a_job_behind_its_users_newsletter_passes_a_flood_of_other_such_jobs() {
         model.put([3900]);
         model.task_of = |_| 1;
         model.put(2000..2020);
-        model.run(2000);
+        model.run(500);
         let reset = &model.log[5001];
         let wait = reset.consumed[0] - reset.put;
         assert!(wait < 4 * JOB, "{wait:?} with {memory} bytes");
@@ -215,4 +215,19 @@ fn quick_jobs_of_ordered_keys_with_two_tasks_are_read_only_a_few_times() {
     model.put((0..30_000).map(|_| fastrand::u32(..250)));
     model.drain();
     assert!(model.reads < 3 * 30_000, "{} reads, {} calls", model.reads, model.sent_calls);
+}
+
+#[test]
+fn older_waiting_jobs_do_not_stop_a_stored_backlog_while_the_record_cannot_be_written() {
+    let mut model = model(1);
+    model.memory = LITTLE_MEMORY;
+    model.declines = Box::new(|key| (key < 1000).then_some(Reply::Deferred(Duration::from_secs(100))));
+    model.put(0..5000);
+    model.run(2100);
+    model.run_unwritable(6000);
+    assert_eq!(model.delivery.report().unfinished, 1000);
+    model.check_census();
+    model.declines = Box::new(|_| None);
+    model.drain();
+    assert!(model.log.iter().all(|job| job.consumed.len() == 1) && model.most_memory < 2 * LITTLE_MEMORY);
 }
