@@ -1,8 +1,6 @@
 //! Passes each event and demand to the parts that it concerns, and moves between the phases.
 
-mod commit;
 mod positions;
-mod waits;
 
 use std::time::Duration;
 
@@ -29,7 +27,7 @@ use crate::redrive::Redrives;
 use crate::report::{Details, Report, Running, Target};
 use crate::shares::Bid;
 use crate::takeover::{Found, Hold, OpenClaim, Scope};
-use crate::tasks::{Recipient, Wanted};
+use crate::tasks::{Recipient, TopicId, Wanted};
 use crate::upkeep::{self, Upkeep};
 
 /// A write of the record visits every lane in memory, so a larger cache would hold up delivery for longer than it saves.
@@ -703,6 +701,25 @@ impl Delivery {
         self.retry.outages_mut().end(None);
         if let Some(redrives) = &mut self.redrives {
             redrives.results_mut().forget(id);
+        }
+    }
+
+    fn recover(&mut self, task: Option<TopicId>) {
+        self.retry.outages_mut().end(task);
+        self.wake(Cause::Recovery);
+    }
+
+    fn wake(&mut self, cause: Cause) {
+        if cause == Cause::Resume {
+            self.floor.forget_attempts();
+            self.hold.void();
+        }
+        fail::wake_all(&mut self.lanes, cause, &mut self.retry, self.poison);
+        if let Some(record) = self.recorder.record_mut() {
+            record.note(cause);
+        }
+        if let Some(redrives) = &mut self.redrives {
+            redrives.wake(cause, &mut self.retry);
         }
     }
 

@@ -1,7 +1,5 @@
 //! The lanes in memory. Every change of a lane goes through [`Lanes`], which keeps the index up to date.
 
-mod commit;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -376,6 +374,12 @@ impl Lanes {
         let firsts = self.index.classes().and(Classes::TIMED).iter().filter_map(|class| self.index.filed(class, 0).next());
         let lane = firsts.min().map(|(time, _)| self.rules.timeline.instant_of(time));
         lane.into_iter().chain(self.next_paced().map(|(due, _)| due)).min()
+    }
+
+    /// Finishes the messages below this id. Those in a call, or not in memory, follow when the call ends or they are loaded.
+    pub fn commit(&mut self, below: Ordinal) {
+        self.rules.finished_below = self.rules.finished_below.max(below);
+        self.review_below(below);
     }
 
     /// Finishes the messages that the log has lost. Those in a call, or not in memory, follow when the call ends or they are loaded.

@@ -1,4 +1,4 @@
-//! Moves the read position and the checkpoint, when the log loses its oldest messages, the filter changes or an operator seeks.
+//! Moves the read position and the checkpoint, when the log loses its oldest messages, the filter changes, or after a seek or commit.
 
 use hqueue_metadata::Checkpoint;
 use hqueue_protocol::id::MessageId;
@@ -58,6 +58,31 @@ impl Delivery {
         account.add_seek(self.room(), self.floor.checkpoint().id, to.id, census, self.phase.uses_record());
         self.account = account;
         self.restart(to);
+    }
+
+    /// Finishes the messages up to this id, which is after the checkpoint, and keeps what is known about the later ones.
+    ///
+    /// Returns false, and changes nothing, if there is nothing to keep. The commit is then a seek.
+    pub fn commit(&mut self, id: MessageId) -> bool {
+        let phase = self.phase;
+        if matches!(phase, Phase::Opening { .. }) {
+            // Opening a record finishes whatever its checkpoint has passed.
+            self.restart(Checkpoint::at(id));
+            self.phase = phase;
+            return true;
+        }
+        let known_to = self.details().passed().min(self.details().replays_after().unwrap_or(MessageId::MAX));
+        if !phase.uses_record() || id >= known_to {
+            return false;
+        }
+        // The offset is corrected once the oldest remaining lane is in memory.
+        let offset = self.floor.mark().offset;
+        self.floor = Floor::new(Checkpoint::at(id));
+        self.floor.open(offset);
+        self.lanes.commit(self.floor.mark().next());
+        self.bodies.forget_below(self.floor.mark().next());
+        self.settle();
+        true
     }
 
     /// Forgets the newest messages, as far as nothing has happened to them, so that they are read again.
