@@ -52,8 +52,9 @@ const OF_STORE: [(&str, &str); 6] = [
     ("storage", ""),
 ];
 const OF_CLUSTER: [(&str, &str); 2] = [("broken", "q"), ("broker_down", "")];
-/// `holdups.rs` provokes the first two, here and in `tests/postgres`. The last two describe a reply, so only a status has them.
-const ELSEWHERE: [&str; 4] = ["memory", "outbox", "incomplete", "other"];
+/// `holdups.rs` provokes the first two, here and in `tests/postgres`. The conformance suite's `test_task_policies.py` provokes the third.
+/// The last two describe a reply, so only a status has them.
+const ELSEWHERE: [&str; 5] = ["memory", "outbox", "task_expired", "incomplete", "other"];
 
 const MAIL: Task<()> = Task::new("mail");
 const EXPORT: Task<()> = Task::new("export");

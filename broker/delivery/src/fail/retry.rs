@@ -182,7 +182,7 @@ impl RetryState {
 
     /// Records a busy reply, and returns the backoff.
     pub fn on_busy(&mut self, trouble: &mut Trouble, has_evidence: bool, topic: Option<TopicId>, now: Instant) -> Wait {
-        self.miss(Sign::Spreading, topic.map(|topic| (topic, Sign::Spreading)), now);
+        self.miss(Sign::Spreading, topic.map(|topic| (topic, Sign::Spreading)), Duration::MAX, now);
         trouble.deferrals = trouble.deferrals.saturating_add(1);
         note_evidence(trouble, has_evidence, now);
         // If only this message is deferred, waking it after every success would ignore the consumer's request.
@@ -226,7 +226,8 @@ impl RetryState {
             let has_no_cause = is_first || !(failure.is_attempt || failure.has_evidence);
             let own = Sign::of(failure.is_outage, has_no_cause || failure.is_spared);
             let common = if topic.is_some() { Sign::of(false, has_no_cause) } else { own };
-            self.miss(common, topic.map(|topic| (topic, own)), now);
+            let longest = topic.and(task.retry_max).unwrap_or(Duration::MAX);
+            self.miss(common, topic.map(|topic| (topic, own)), longest, now);
         }
         // A task may set only one of the two limits, which then moves the other.
         let min = task.retry_min.unwrap_or(self.min.min(task.retry_max.unwrap_or(Duration::MAX)));
@@ -265,10 +266,11 @@ impl RetryState {
         }
     }
 
-    fn miss(&mut self, sign: Sign, task: Option<(TopicId, Sign)>, now: Instant) {
+    /// `longest` limits the throttle that this may start.
+    fn miss(&mut self, sign: Sign, task: Option<(TopicId, Sign)>, longest: Duration, now: Instant) {
         let backoff = self.outage_backoff();
         self.choice = self.random.usize(..);
-        self.outages.on_miss(sign, task, |failures| backoff.jittered(failures, self.random.f64()), now);
+        self.outages.on_miss(sign, task, |failures| backoff.jittered(failures, self.random.f64()).min(longest), now);
     }
 }
 

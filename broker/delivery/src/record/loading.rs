@@ -159,8 +159,7 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     // See `leftovers.rs`.
     let is_failing = record.drop_at.is_some();
     let needs_oldest = !record.knows_oldest(lanes) || needs_letters || may_fit;
-    let ready = absent.oldest_ready().filter(|_| has_room && is_failing && record.has_absent_clean(lanes));
-    let ready = ready.filter(|from| !has_clean_before(lanes, *from, sizes.page));
+    let ready = absent.oldest_ready().filter(|from| is_failing && needs_oldest_ready(record, lanes, *from, allowance));
     let ready = ready.map(|from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::OldestReady));
     let leftovers = record.leftovers.rows.oldest.filter(|_| has_room && !is_failing);
     let leftovers = leftovers.map(|from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Leftovers));
@@ -219,13 +218,20 @@ fn parked_queries(token: Token, topic: Option<TopicId>, groups: &Groups, sizes: 
     wanted.map(move |from| Query::of_group(token, Index::Class(Class::PARKED), topic, from, limit))
 }
 
-/// Whether this many older lanes wait in memory for nothing but their turn.
-fn has_clean_before(lanes: &Lanes, limit: Cursor, count: usize) -> bool {
+/// Whether to load the ready lanes at this position while writes fail.
+fn needs_oldest_ready(record: &Record, lanes: &Lanes, limit: Cursor, allowance: usize) -> bool {
+    // The lanes of the failed write cannot leave, and may fill the whole allowance. These ones are dropped as they finish.
+    let has_room = lanes.index().tally().bytes < allowance / 2 * 3;
+    if !has_room || !(record.has_absent_clean(lanes) || record.absent.sweeps().has(Class::PARKED)) {
+        return false;
+    }
+    // With fewer, large batches would reach newer lanes. A restart repeats those, because the checkpoint cannot pass them.
+    let count = 4 * page_size(allowance);
     let older = lanes.pools_for(None).flat_map(|(_, pool)| {
         let classes = pool.files().classes().and(Classes::CLEAN);
         classes.iter().flat_map(move |class| pool.files().iter(class, 0).take_while(move |lane| *lane < limit))
     });
-    older.take(count).count() == count
+    older.take(count).count() < count
 }
 
 fn is_running_low(class: Class, part: &Part, lanes: &Lanes, sizes: Sizes) -> bool {
@@ -318,6 +324,9 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             Purpose::Leftovers => self.record.leftovers.rows.oldest.as_mut(),
             Purpose::OldestReady => {
                 absent.ready_from = next;
+                if absent.parts.keys().all(|class| class.is_ready()) {
+                    absent.oldest = absent.oldest.and(absent.oldest.max(next));
+                }
                 None
             }
             Purpose::Sweep(class, from) => {

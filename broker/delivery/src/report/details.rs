@@ -130,7 +130,7 @@ impl<'a> Details<'a> {
 
     /// Absent lanes count as waiting until [`workload_scan`](Self::workload_scan) has covered them.
     pub fn workload(&self, now: Instant, wall_ms: i64) -> Workload {
-        Workload::of(self.room, now, wall_ms)
+        Workload::of(self.room, self.retry, now, wall_ms)
     }
 
     /// The next scan that the workload needs. The record must not be written or loaded until its rows have been passed on.

@@ -4,7 +4,8 @@ use hqueue_metadata::Ordering;
 use tokio::time::Instant;
 
 use crate::choose::Room;
-use crate::lanes::{Kind, Lane, Lanes, NANOS_PER_MS};
+use crate::fail::RetryState;
+use crate::lanes::{Class, Classes, Kind, Lane, Lanes, NANOS_PER_MS};
 use crate::tasks::TopicId;
 
 /// The messages that are neither ready nor running are waiting. Times are milliseconds since 1970.
@@ -22,23 +23,30 @@ pub struct Workload {
 }
 
 impl Workload {
-    pub(super) fn of(room: Room<'_>, now: Instant, wall_ms: i64) -> Self {
+    pub(super) fn of(room: Room<'_>, retry: &RetryState, now: Instant, wall_ms: i64) -> Self {
         let lanes = room.lanes;
         let time = lanes.rules().timeline.time_of(now);
         let origin_ms = wall_ms.saturating_sub_unsigned(time / NANOS_PER_MS);
+        let is_throttled = |task: Option<TopicId>, class| {
+            Classes::THROTTLED.has(class)
+                && task.is_some_and(|task| retry.outages().is_failing(task))
+                && !retry.open_classes(task, now).has(class)
+        };
         let mut workload = Self::default();
         for (_, lane) in lanes.iter() {
             let sent_to = lane.flight.unwrap_or(0);
             let sent = lane.backlog.front().iter().take_while(|run| run.first < sent_to);
             let running: u64 = sent.map(|run| u64::from(run.count_below(sent_to))).sum();
             workload.running += running;
-            if lane.backlog.count() > running && !waits(lanes, lane, time) {
+            if lane.backlog.count() > running && !waits(lanes, lane, time) && !is_throttled(lane.topic_id(), lane.class) {
                 let due_ms = lane.backlog.first_from(sent_to).map(|next| lane.wait_end.due_ms(next, origin_ms));
                 workload.add_ready(lane.backlog.count() - running, due_ms);
             }
         }
         for (topic, times) in room.record.into_iter().flat_map(|record| record.due().topics()) {
-            if !is_paused(lanes, *topic) {
+            // The count does not tell retries from new jobs, but memory has the first of each kind.
+            let has_new_jobs = lanes.index().pool(*topic).is_some_and(|pool| !pool.classes().and(Classes::CLEAN).is_empty());
+            if !is_paused(lanes, *topic) && (has_new_jobs || !is_throttled(*topic, Class::FAILED)) {
                 workload.add_ready(times.messages(), times.earliest_ms());
             }
         }

@@ -231,3 +231,33 @@ fn older_waiting_jobs_do_not_stop_a_stored_backlog_while_the_record_cannot_be_wr
     model.drain();
     assert!(model.log.iter().all(|job| job.consumed.len() == 1) && model.most_memory < 2 * LITTLE_MEMORY);
 }
+
+#[test]
+fn a_stored_backlog_drains_after_a_restart_while_the_record_cannot_be_written() {
+    let mut model = model(1);
+    model.memory = LITTLE_MEMORY;
+    model.put(0..2500);
+    model.run(500);
+    model.run_unwritable(1600);
+    model.disk.is_failing = true;
+    model.crash();
+    model.run_unwritable(3000);
+    assert_eq!(model.delivery.report().unfinished, 0);
+    assert!(model.most_memory < 2 * LITTLE_MEMORY, "{}", model.most_memory);
+    model.drain();
+}
+
+#[test]
+fn the_jobs_of_a_throttled_task_are_waiting_and_resume_within_its_own_retry_max() {
+    let mut model = model(1);
+    model.workers.policies.insert(0, TaskPolicy { retry_max: Some(Duration::from_secs(1)), ..TaskPolicy::default() });
+    model.workers.set(&[(&[0, 1], 16)]);
+    let spared = Failure { is_attempt: false, has_evidence: true, is_outage: true, is_spared: true, is_crash: false };
+    model.declines = Box::new(move |_| Some(Reply::Failed(spared)));
+    model.put(0..100);
+    model.run(5000);
+    assert_eq!(model.delivery.details().workload(model.now, 0).ready, 0);
+    model.declines = Box::new(|_| None);
+    model.run(2000);
+    assert_eq!(model.delivery.report().unfinished, 0);
+}

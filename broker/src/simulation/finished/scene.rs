@@ -121,11 +121,12 @@ impl Scene {
         tracing::info!(?fault);
         match fault {
             Fault::Crash => self.crash().await,
-            Fault::Failover => self.fail_over().await,
+            Fault::Failover => self.fail_over(Duration::ZERO).await,
             Fault::DrainDuringFailover => {
                 self.workers.rotate_left(1);
                 let worker = Arc::clone(&self.workers[0].1);
-                tokio::join!(self.fail_over(), drain(&worker));
+                // If the partition moved back before the results were applied, the worker could not report them again.
+                tokio::join!(self.fail_over(hqueue_delivery::JOB_GRACE), drain(&worker));
             }
             Fault::TwoCrashes => {
                 self.crash().await;
@@ -165,11 +166,11 @@ impl Scene {
         self.brokers = join_all(self.brokers.drain(..).map(|broker| broker.crash(&self.cluster, millis(500..1500)))).await;
     }
 
-    async fn fail_over(&mut self) {
+    async fn fail_over(&mut self, extra_downtime: Duration) {
         let owners = self.cluster.call::<rpc::GetQueueLocations>(rpc::GetQueueLocationsArgs { queue_name: "q".into() }).await;
         let is_owner = |broker: &Broker| owners.iter().any(|owner| *owner == address(broker.number).to_string().as_bytes());
         let broker = self.brokers.remove(self.brokers.iter().position(is_owner).unwrap());
-        self.brokers.push(broker.crash(&self.cluster, SESSION_TIMEOUT + millis(1000..5000)).await);
+        self.brokers.push(broker.crash(&self.cluster, SESSION_TIMEOUT + extra_downtime + millis(1000..5000)).await);
     }
 
     async fn lose_commits(&mut self) {

@@ -53,12 +53,14 @@ impl<'a, 'f> Caller<'a, 'f> {
                 && endpoint.scheduler().health.takes_calls(Instant::now())
         };
         let batch = &*self.flight.batch;
+        let context = self.flight.context;
+        let is_final = || batch.is_last_attempt(&context.options()) && !context.group.would_spare(&**self.flight.source, batch);
         let call = Outgoing {
             bodies: batch.share(),
             partition,
             messages: batch.messages,
             attempt: batch.attempts.saturating_add(1),
-            is_last_attempt: batch.task.map(|_| batch.is_redelivery || batch.is_last_attempt(&self.flight.context.options())),
+            is_last_attempt: batch.task.map(|_| batch.is_redelivery || is_final()),
             epoch: batch.epoch,
             may_have_run: batch.may_have_run,
             may_continue: &may_continue,

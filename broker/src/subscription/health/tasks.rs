@@ -47,6 +47,11 @@ impl TaskHealth {
         since.is_some() && self.accepted > since
     }
 
+    /// Whether there is neither such evidence nor room for the job in the streak.
+    pub fn spares(&self, place: Place, since: Option<Instant>, now: Instant) -> bool {
+        !self.has_worked(since) && !self.streak.admits(place, now)
+    }
+
     /// Notes that a partition waits for the task's next success.
     pub fn on_failed(&mut self, partition: i16, now: Instant) {
         self.failing_since.get_or_insert(now);

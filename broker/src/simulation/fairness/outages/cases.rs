@@ -92,6 +92,8 @@ fn the_limit_holds_for_a_task_with_its_own_slots() {
         shop.put(&jobs(BROKEN, 0..40)).await;
         keep_working(&shop, 20).await;
         assert_eq!(shop.recover().await.len(), MAX_DEAD);
+        // The second slot may have been pushed while the last place was still free.
+        assert!((MAX_DEAD..=MAX_DEAD + 1).contains(&shop.state.lock().final_failures));
     });
 }
 

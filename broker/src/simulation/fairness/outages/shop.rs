@@ -27,6 +27,8 @@ pub(super) struct State {
     pub(super) jobs: Vec<Job>,
     /// When each job has failed, by its index.
     pub(super) failures: BTreeMap<usize, Vec<Duration>>,
+    /// The failures that a worker would log as final.
+    pub(super) final_failures: usize,
 }
 
 pub(super) struct Shop<'a> {
@@ -42,10 +44,11 @@ pub(super) struct Shop<'a> {
 }
 
 impl State {
-    fn run(&mut self, index: usize, now: Duration) -> (Duration, Option<TPushFailure>) {
+    fn run(&mut self, index: usize, is_last: bool, now: Duration) -> (Duration, Option<TPushFailure>) {
         let job = &mut self.jobs[index];
         if self.broken.contains(&job.task) {
             self.failures.entry(index).or_default().push(now);
+            self.final_failures += usize::from(is_last);
             return (Duration::ZERO, Some(TPushFailure::FAILED));
         }
         job.start.get_or_insert(now);
@@ -61,7 +64,9 @@ impl<'a> Shop<'a> {
     pub(super) fn add_worker(&mut self, slots: u8, tasks: impl IntoIterator<Item = usize>) {
         let state = Arc::clone(&self.state);
         let began = self.began;
-        let handler: JobHandler = Box::new(move |label, _| state.lock().run(label.number as usize, began.elapsed()));
+        let handler: JobHandler = Box::new(move |label, push| {
+            state.lock().run(label.number as usize, push.last_attempt == Some(true), began.elapsed())
+        });
         let consumer = ConsumerWith { queue: "q", history: Arc::default(), handler };
         let retry_min_ms = self.retry_min.map(|wait| i64::try_from(wait.as_millis()).unwrap());
         let tasks = tasks.into_iter().map(|task| TTask::new(topic(task), None, retry_min_ms, None, None, None, None)).collect();

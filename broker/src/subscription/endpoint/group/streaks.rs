@@ -93,6 +93,15 @@ impl EndpointGroup {
         has_task_worked && endpoint.scheduler().health.has_worked(since)
     }
 
+    /// Whether the outage of its task would keep a failure of this batch from counting.
+    pub fn would_spare(&self, source: &dyn Source, batch: &Batch) -> bool {
+        let Some(task) = self.judged_task(batch).filter(|_| batch.own_attempts().is_none()) else { return false };
+        let place = (source.partition(), batch.first);
+        let is_at_limit =
+            self.inner.lock().tasks.get(task).is_some_and(|health| health.spares(place, batch.suspicion.since, Instant::now()));
+        is_at_limit && !source.holds_up_others(batch.first)
+    }
+
     /// Whether the jobs of some task wait for the end of its outage, although other tasks succeed.
     pub fn spares_jobs(&self) -> bool {
         let inner = self.inner.lock();
@@ -114,7 +123,7 @@ impl EndpointGroup {
                 subscriber = self.reporter.name,
                 task = &*name,
                 event = "task_outage",
-                "a task has so many dead letters in a row that its other jobs wait until one succeeds"
+                "a task has so many dead letters in a row that its other jobs wait until one succeeds, unless they hold up their keys"
             );
         }
     }
