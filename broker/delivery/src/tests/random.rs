@@ -205,7 +205,17 @@ fn nothing_is_forgotten_or_held_up_among_workers_with_different_tasks() {
 
 #[test]
 fn interrupts_take_no_other_message() {
-    for seed in seeds(6) {
+    interrupt_at_random(seeds(6).step_by(2));
+}
+
+/// Together, the seeds come close to a test's time limit on a busy machine.
+#[test]
+fn interrupts_take_no_other_message_with_odd_seeds() {
+    interrupt_at_random(seeds(6).skip(1).step_by(2));
+}
+
+fn interrupt_at_random(seeds: impl Iterator<Item = u32>) {
+    for seed in seeds {
         let mut model = model(seed);
         model.named_every = fastrand::usize(2..30);
         model.set_parallelism(Parallelism::new(fastrand::u32(1..3), true));
