@@ -1,7 +1,8 @@
 import os
 import platform
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -9,10 +10,20 @@ from containers import ROOT, Container
 
 
 @pytest.fixture
-def container() -> Iterator[Container]:
-    container = Container()
-    yield container
-    container.remove()
+def new_container() -> Iterator[Callable[[], Container]]:
+    with ExitStack() as stack:
+
+        def create() -> Container:
+            container = Container()
+            stack.callback(container.remove)
+            return container
+
+        yield create
+
+
+@pytest.fixture
+def container(new_container: Callable[[], Container]) -> Container:
+    return new_container()
 
 
 @pytest.fixture(scope="session")
