@@ -41,6 +41,18 @@ type batch struct {
 	sequence    int64
 	isInFlight  bool
 	maybeStored bool
+	// isProbing means that it was refused for its size after a try that may be stored, so that only its first message is sent.
+	// A broker refuses that if it has stored the whole batch under this number. See "A batch that is too large" in docs/protocol.md.
+	isProbing bool
+	// probeMaybeStored keeps the number from going to the next message, which a broker would take for a repeat of the first.
+	probeMaybeStored bool
+}
+
+func (b *batch) toSend() []*Delivery {
+	if b.isProbing {
+		return b.deliveries[:1]
+	}
+	return b.deliveries
 }
 
 func newBatch(deliveries []*Delivery) *batch {
@@ -138,8 +150,8 @@ func (part *partition) nextRequest() publishRequest {
 		part.lastSequence++
 		b.sequence = part.lastSequence
 	}
-	request := publishRequest{partition: part, batch: b, messages: make([]wire.Fields, len(b.deliveries)), size: requestBytes}
-	for i, d := range b.deliveries {
+	request := publishRequest{partition: part, batch: b, messages: make([]wire.Fields, len(b.toSend())), size: requestBytes}
+	for i, d := range b.toSend() {
 		request.messages[i] = d.message
 		request.size += len(d.message) + 1
 	}
@@ -212,17 +224,23 @@ func (p *Producer) call(l *lane) {
 }
 
 func (p *Producer) handleSuccess(part *partition, ids []wire.ID) {
-	for i, d := range part.batches[0].deliveries {
+	b := part.batches[0]
+	for i, d := range b.toSend() {
 		p.finish(d, Receipt{Partition: part.number, ID: ID(ids[i])}, nil)
 	}
 	part.failure = nil
 	part.pauses = backoff.Backoff{}
-	p.proceed(part, part.batches[1:])
+	later := part.batches[1:]
+	if unsent := b.deliveries[len(ids):]; len(unsent) > 0 {
+		later = append([]*batch{newBatch(unsent)}, later...)
+	}
+	p.proceed(part, later)
 }
 
 func (p *Producer) handleFailure(part *partition, err *Error) {
 	b := part.batches[0]
 	b.maybeStored = b.maybeStored || err.MaybeStored
+	b.probeMaybeStored = b.probeMaybeStored || (b.isProbing && err.MaybeStored)
 	count := len(b.deliveries)
 	mayBeAboutOne := err.Code == CodeTooLarge || err.Code == CodeNoSpace || (p.isForJobs && err.Code == CodeInvalid)
 	switch {
@@ -232,6 +250,13 @@ func (p *Producer) handleFailure(part *partition, err *Error) {
 	case mayBeAboutOne && count > 1 && !b.maybeStored:
 		halves := []*batch{newBatch(b.deliveries[:count/2]), newBatch(b.deliveries[count/2:])}
 		p.proceed(part, append(halves, part.batches[1:]...))
+	case err.Code == CodeTooLarge && count > 1 && !b.probeMaybeStored:
+		if b.isProbing {
+			p.fail(b.deliveries[:1], err, true)
+			b.deliveries = b.deliveries[1:]
+		}
+		b.isProbing = true
+		p.proceed(part, part.batches)
 	case p.isForJobs && err.Code == CodeNoSpace && !b.maybeStored:
 		// Jobs that are no smaller cannot fit either, and a call for each would outlast their retry time.
 		size := len(b.deliveries[0].message)

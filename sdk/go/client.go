@@ -103,10 +103,10 @@ type QueueOptions struct {
 
 // EnsureQueue creates a queue if it is missing. An existing queue is left as it is, and needs no admin grant.
 func (c *Client) EnsureQueue(ctx context.Context, name string, options QueueOptions) (*Queue, error) {
-	return c.ensureQueue(ctx, name, options, "")
+	return c.ensureQueue(ctx, name, options, "", 0)
 }
 
-func (c *Client) ensureQueue(ctx context.Context, name string, options QueueOptions, purpose string) (*Queue, error) {
+func (c *Client) ensureQueue(ctx context.Context, name string, options QueueOptions, purpose string, dedupWindow time.Duration) (*Queue, error) {
 	partitions := cmp.Or(options.Partitions, defaultPartitions)
 	ttl := cmp.Or(options.TTL, defaultTTL)
 	if partitions < 1 || partitions > math.MaxInt16 || ttl < time.Second {
@@ -119,6 +119,7 @@ func (c *Client) ensureQueue(ctx context.Context, name string, options QueueOpti
 			I32(wire.QueueSpecPartitions, partitions).
 			I64(wire.QueueSpecTTLSeconds, int64(ttl/time.Second)).
 			Map(wire.QueueSpecConfiguration, nil).
+			OptionalI64(wire.QueueSpecDedupWindowMs, dedupWindow.Milliseconds()).
 			String(wire.QueueSpecPurpose, purpose)
 		_, err = request(ctx, c.calls, repeatable, "createQueue", wire.Fields{}.Struct(wire.CreateQueueArgsSpec, spec), wire.Void)
 	}

@@ -162,7 +162,7 @@ func (q *Queue) Schedules(ctx context.Context) iter.Seq2[Schedule, error] {
 }
 
 // owners makes one try to read the address of each partition's owner.
-func (q *Queue) owners(ctx context.Context, via *link) ([]string, error) {
+func (q *Queue) owners(ctx context.Context, via caller) ([]string, error) {
 	owners, err := invoke(ctx, via, "getQueueLocations", wire.Fields{}.String(wire.GetQueueLocationsArgsQueueName, q.name), wire.Strings)
 	if err == nil && (len(owners) == 0 || !fitsI16(len(owners))) {
 		return nil, badReply("getQueueLocations")

@@ -17,8 +17,8 @@ func init() {
 }
 
 // ensureJobQueue marks a new queue, so that the broker reports it while it has no subscriber.
-func ensureJobQueue(ctx context.Context, client *Client, name string, options QueueOptions) error {
-	_, err := client.ensureQueue(ctx, name, options, "jobs")
+func ensureJobQueue(ctx context.Context, client *Client, name string, options QueueOptions, dedupWindow time.Duration) error {
+	_, err := client.ensureQueue(ctx, name, options, "jobs", dedupWindow)
 	return err
 }
 

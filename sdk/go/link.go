@@ -29,6 +29,8 @@ type link struct {
 
 // A renewal checks or replaces the pipeline for all callers that wait. It does not depend on the context of any of them.
 type renewal struct {
+	// idle is the pipeline that is being checked, or nil.
+	idle     *pipeline
 	done     chan struct{}
 	pipeline *pipeline
 	err      error
@@ -77,7 +79,7 @@ func (l *link) get(ctx context.Context) (*pipeline, error) {
 	if ctx.Err() != nil {
 		return nil, interrupted(ctx)
 	}
-	p, pending := l.currentOrRenewal()
+	p, pending := l.currentOrRenewal(trustIdleFor)
 	if p != nil {
 		return p, nil
 	}
@@ -89,7 +91,32 @@ func (l *link) get(ctx context.Context) (*pipeline, error) {
 	}
 }
 
-func (l *link) currentOrRenewal() (*pipeline, *renewal) {
+// prepare starts the check of an idle pipeline that will be needed after a lookup, so that the two share a round trip.
+func (l *link) prepare() {
+	l.mutex.Lock()
+	isConnected := l.current != nil
+	l.mutex.Unlock()
+	if isConnected {
+		// The other half is for the lookup, during which the pipeline stays idle.
+		l.currentOrRenewal(trustIdleFor / 2)
+	}
+}
+
+// A lookupLink makes calls that change nothing, and so need not wait for the check of an idle pipeline.
+type lookupLink struct {
+	link *link
+}
+
+func (l lookupLink) call(ctx context.Context, method string, arguments wire.Fields) (wire.Reply, error) {
+	if _, pending := l.link.currentOrRenewal(trustIdleFor); pending != nil && pending.idle != nil {
+		if reply, err := pending.idle.call(ctx, method, arguments); err == nil {
+			return reply, nil
+		}
+	}
+	return l.link.call(ctx, method, arguments)
+}
+
+func (l *link) currentOrRenewal(trustFor time.Duration) (*pipeline, *renewal) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	if l.renewal != nil {
@@ -100,18 +127,18 @@ func (l *link) currentOrRenewal() (*pipeline, *renewal) {
 		if !isOpen {
 			l.current.retire()
 			l.current = nil
-		} else if idleFor < trustIdleFor {
+		} else if idleFor < trustFor {
 			return l.current, nil
 		}
 	}
-	l.renewal = &renewal{done: make(chan struct{})}
-	go l.renew(l.current, l.renewal)
+	l.renewal = &renewal{idle: l.current, done: make(chan struct{})}
+	go l.renew(l.renewal)
 	return nil, l.renewal
 }
 
-func (l *link) renew(idle *pipeline, r *renewal) {
-	if idle != nil && l.isAlive(idle) {
-		r.pipeline = idle
+func (l *link) renew(r *renewal) {
+	if r.idle != nil && l.isAlive(r.idle) {
+		r.pipeline = r.idle
 	} else if s, err := l.brokers.connect(l.life); err == nil {
 		r.pipeline = newPipeline(l.life, s, l.brokers, l.reorders)
 	} else {

@@ -75,6 +75,11 @@ func (p *Producer) place() {
 		}
 		p.isPlacing = len(p.unplaced) > 0
 		goesOn := p.isPlacing
+		if goesOn {
+			for _, l := range p.layout.lanes {
+				l.link.prepare()
+			}
+		}
 		p.mutex.Unlock()
 		if !goesOn {
 			return
@@ -108,7 +113,7 @@ func (p *Producer) readLayout(ctx context.Context) *Error {
 		ctx, cancel = context.WithTimeout(ctx, readLayoutWithin)
 		defer cancel()
 	}
-	owners, err := p.queue.owners(ctx, p.queue.client.calls)
+	owners, err := p.queue.owners(ctx, lookupLink{p.queue.client.calls})
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	p.layout.failure = nil

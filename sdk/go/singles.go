@@ -123,6 +123,7 @@ func (p *Producer) choosePartition(ctx context.Context) (int, error) {
 	isFresh := p.layout.isFresh()
 	p.mutex.Unlock()
 	if !isFresh {
+		p.queue.client.puts.prepare()
 		if err := p.readLayout(ctx); err != nil {
 			return 0, err
 		}

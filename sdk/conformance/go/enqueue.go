@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 
@@ -31,14 +33,36 @@ func (s *service) enqueueTogether(ctx context.Context, path string) {
 	callers.Wait()
 }
 
+// enqueueInOrder waits for each job, because goroutines have no order.
+func (s *service) enqueueInOrder(ctx context.Context, path string) {
+	for index, words := range readJobs(path) {
+		if _, err := s.enqueue(ctx, words); err != nil {
+			say("failed", index, describe(err))
+		}
+	}
+}
+
 func (s *service) enqueueMany(ctx context.Context, path string) ([]any, error) {
-	count, err := s.registry.EnqueueMany(ctx, func(yield func(tasks.Job) bool) {
-		for _, words := range readJobs(path) {
-			if !yield(s.declared[words[0]].Job(argument{Script: words[1]}, parseJobOptions(words[2:]))) {
+	lines := readJobs(path)
+	sharesTransaction := len(lines) > 0 && !slices.ContainsFunc(lines, func(words []string) bool { return !slices.Contains(words, "transaction=fake") })
+	jobs := func(yield func(tasks.Job) bool) {
+		for _, words := range lines {
+			options := parseJobOptions(words[2:])
+			if sharesTransaction {
+				options.Transaction = nil
+			}
+			if !yield(s.declared[words[0]].Job(argument{Script: words[1]}, options)) {
 				return
 			}
 		}
-	})
+	}
+	var count int
+	var err error
+	if sharesTransaction {
+		count, err = s.registry.EnqueueManyIn(ctx, transactions["fake"], jobs)
+	} else {
+		count, err = s.registry.EnqueueMany(ctx, jobs)
+	}
 	var failure *tasks.ManyError
 	if errors.As(err, &failure) {
 		say("taken", failure.Taken)
@@ -74,10 +98,6 @@ func parseJobOptions(words []string) tasks.JobOptions {
 		}
 	}
 	options := pairs(words)
-	var transaction tasks.Transaction
-	if options["transaction"] == "fake" {
-		transaction = tasks.SQL(fakeTransaction{})
-	}
 	return tasks.JobOptions{
 		Key:            options["key"],
 		Name:           options["name"],
@@ -86,8 +106,19 @@ func parseJobOptions(words []string) tasks.JobOptions {
 		KeepPending:    options["if-pending"] == "keep",
 		Headers:        pairs(headers),
 		IdempotencyKey: options["idempotency"],
-		Transaction:    transaction,
+		Transaction:    transactions[options["transaction"]],
 	}
+}
+
+var transactions = map[string]tasks.Transaction{"fake": tasks.SQL[any](fakeTransaction{}), "autocommit": tasks.SQL[any](fakePool{})}
+
+// A fakePool has the method by which the SDK knows a *sql.DB.
+type fakePool struct {
+	fakeTransaction
+}
+
+func (fakePool) Stats() sql.DBStats {
+	return sql.DBStats{}
 }
 
 type fakeTransaction struct{}

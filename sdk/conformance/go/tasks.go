@@ -30,8 +30,11 @@ func serveTasks(ctx context.Context, queue string, declarations []string) error 
 	slog.SetLogLoggerLevel(slog.LevelWarn)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	config := tasks.Config{RetryFor: milliseconds(os.Getenv("RETRY_MS"))}
-	s := &service{registry: tasks.New(queue, config), declared: map[string]*tasks.Task[argument]{}}
+	registry, err := newRegistry(queue)
+	if err != nil {
+		return err
+	}
+	s := &service{registry: registry, declared: map[string]*tasks.Task[argument]{}}
 	for _, declaration := range declarations {
 		words := strings.Split(declaration, ",")
 		if err := s.declare(words[0], pairs(words[1:])); err != nil {
@@ -55,12 +58,21 @@ func serveTasks(ctx context.Context, queue string, declarations []string) error 
 	return nil
 }
 
+// catch turns the panic with which the SDK refuses a setting into an error.
+func catch(err *error) {
+	if value := recover(); value != nil {
+		*err = fmt.Errorf("%v", value)
+	}
+}
+
+func newRegistry(queue string) (_ *tasks.Registry, err error) {
+	defer catch(&err)
+	config := tasks.Config{RetryFor: milliseconds(os.Getenv("RETRY_MS")), DedupWindow: milliseconds(os.Getenv("DEDUP_MS"))}
+	return tasks.New(queue, config), nil
+}
+
 func (s *service) declare(name string, options map[string]string) (err error) {
-	defer func() {
-		if value := recover(); value != nil {
-			err = fmt.Errorf("%v", value)
-		}
-	}()
+	defer catch(&err)
 	if _, isUntyped := options["untyped"]; isUntyped {
 		tasks.Define[map[string]any](s.registry, name).Handle(sayNumber, tasks.HandleOptions{Attempts: number(options["attempts"])})
 		return nil
@@ -104,6 +116,12 @@ func (s *service) call(ctx context.Context, call string, words []string) ([]any,
 		return statusWords(s.registry.Status(ctx, words[0]))
 	case "together":
 		s.enqueueTogether(ctx, words[0])
+		return nil, nil
+	case "in-order":
+		s.enqueueInOrder(ctx, words[0])
+		return nil, nil
+	case "record":
+		s.registry.Record()
 		return nil, nil
 	case "many":
 		return s.enqueueMany(ctx, words[0])

@@ -1,4 +1,4 @@
-"""The optional parts of the protocol, and the marks that tie a test to them. A test without a mark belongs to the core."""
+"""The optional parts of the protocol, the rules that some SDK does not follow yet, and the marks that tie a test to them."""
 
 import functools
 
@@ -19,11 +19,22 @@ PARTS = frozenset(
         "shared-limit",
     }
 )
+RULES = frozenset(
+    {
+        "auto-commit-warning",
+        "bulk-statements",
+        "dedup-window",
+        "key-order",
+        "oversized-after-loss",
+        "recorded-repeats",
+        "two-round-trips",
+    }
+)
 
 
-def _checked(parts: set[str]) -> frozenset[str]:
-    if unknown := parts - PARTS:
-        raise pytest.UsageError(f"there is no optional part named {', '.join(sorted(unknown))}")
+def _checked(parts: set[str], known: frozenset[str] = PARTS) -> frozenset[str]:
+    if unknown := parts - known:
+        raise pytest.UsageError(f"there is no optional part or rule named {', '.join(sorted(unknown))}")
     return frozenset(parts)
 
 
@@ -37,15 +48,24 @@ def without(*parts: str) -> pytest.MarkDecorator:
     return pytest.mark.without(*_checked({*parts}))
 
 
-@functools.cache
+def rule(name: str) -> pytest.MarkDecorator:
+    """Skips a test of the core for an SDK that lists this rule as pending."""
+    return pytest.mark.rule(*_checked({name}, RULES))
+
+
 def omitted_by(language: str) -> frozenset[str]:
-    path = HERE / language / "omits"
+    return _listed(language, "omits", PARTS)
+
+
+@functools.cache
+def _listed(language: str, file: str, known: frozenset[str]) -> frozenset[str]:
+    path = HERE / language / file
     lines = path.read_text().splitlines() if path.exists() else []
-    return _checked({part for line in lines if (part := line.partition("#")[0].strip())})
+    return _checked({part for line in lines if (part := line.partition("#")[0].strip())}, known)
 
 
 def select(items: list[pytest.Item]) -> None:
-    """Applies both marks to the collected tests."""
+    """Applies the marks to the collected tests."""
 
     def marked(item: pytest.Item, name: str) -> set[str]:
         return {part for mark in item.iter_markers(name) for part in mark.args}
@@ -53,8 +73,11 @@ def select(items: list[pytest.Item]) -> None:
     for item in list(items):
         if "language" not in item.fixturenames:
             continue
-        omitted = omitted_by(item.callspec.params["language"])
+        language = item.callspec.params["language"]
+        omitted = omitted_by(language)
         if not marked(item, "without") <= omitted:
             items.remove(item)
         elif missing := marked(item, "needs") & omitted:
             item.add_marker(pytest.mark.skip(f"the SDK omits {', '.join(sorted(missing))}"))
+        elif pending := marked(item, "rule") & _listed(language, "pending", RULES):
+            item.add_marker(pytest.mark.skip(f"not yet in {language}: {', '.join(sorted(pending))}"))

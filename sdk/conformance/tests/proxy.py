@@ -55,6 +55,8 @@ class Proxy:
         self.on_put: Callable[[bytes], object] = lambda _: None
         self.on_put_reply: Callable[[], object] = lambda: None
         """These run before a call that publishes, or its reply, is passed on."""
+        self.on_reply: Callable[[], object] = lambda: None
+        """Runs before any frame of the broker is passed on."""
         self.in_requests: dict[str, str] = {}
         self.in_replies: dict[str, str] = {}
         """Strings to replace, such as the addresses that a broker names."""
@@ -101,6 +103,7 @@ class Proxy:
                     break
                 if is_reply:
                     self.reply_sizes.append(size)
+                    self.on_reply()
                     if PUT_REPLY.match(frame):
                         self.on_put_reply()
                     if self.hides_tasks and ATTACH_REPLY in frame:

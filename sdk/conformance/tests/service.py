@@ -52,10 +52,10 @@ class Service(Adapter):
     def many(self, jobs: Iterable[str]) -> list[str]:
         return self._attempt_with_file("many", jobs)
 
-    def together(self, jobs: Iterable[str]) -> list[list[str]]:
+    def together(self, jobs: Iterable[str], call: str = "together") -> list[list[str]]:
         """Returns the index and the error of each enqueue that has failed."""
         earlier = len(self.said("failed"))
-        assert self._attempt_with_file("together", jobs) == ["return"]
+        assert self._attempt_with_file(call, jobs) == ["return"]
         return self.said("failed")[earlier:]
 
     def work(self, *options: str, concurrency: int = 4) -> "Service":

@@ -107,22 +107,6 @@ def test_an_idempotency_key_makes_one_job_in_any_process(broker: Broker, own: Ow
     assert count_delayed(broker) == 1
 
 
-def test_a_job_in_a_transaction_is_one_statement(serve: Serve, proxy: Proxy) -> None:
-    web = serve(proxy.url, "mail")
-    web.enqueue(f"mail o'Zoë transaction=fake key=acme header=region=eu delay={HOUR}")
-    [statement] = [" ".join(words) for words in web.said("statement")]
-    assert statement.startswith("SELECT hqueue_outbox.put(")
-    assert [text for text in ("mail", "Zo", "acme", "region") if text in statement] == []
-    parameters = [" ".join(words) for words in web.said("parameter")]
-    assert {"q", "mail", "acme"} <= {*parameters}
-    assert [json.loads(text) for text in parameters if text.startswith("{")] == [{"script": "o'Zoë"}, {"region": "eu"}]
-    assert web.many(["mail a transaction=fake", "mail b transaction=fake"]) == ["return", "2"]
-    for options in ("name=n", f"name=n every={HOUR}", "idempotency=i"):
-        assert web.attempt(f"enqueue mail refused transaction=fake {options}") == ["raise", "CLIENT"]
-    assert len({word for words in web.said("parameter") for word in words if word.startswith("hq-any-")}) == 2
-    assert (len(web.finish().said("statement")), proxy.accepted) == (3, 0)
-
-
 def test_enqueues_follow_a_queue_that_is_altered_or_created_again(broker: Broker, serve: Serve) -> None:
     def enqueue_some() -> None:
         values = [f"j{n}" for n in range(8)]

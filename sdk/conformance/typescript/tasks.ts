@@ -21,6 +21,11 @@ const fakeTransaction = {
   },
 };
 
+const transactions: Record<string, EnqueueOptions["transaction"]> = {
+  fake: fakeTransaction,
+  autocommit: Object.assign({ getTransactionStatus: () => "I" }, fakeTransaction),
+};
+
 function optionalNumber(text: string | undefined): number | undefined {
   return text === undefined ? undefined : Number(text);
 }
@@ -59,7 +64,7 @@ function enqueueOptions(words: string[]): EnqueueOptions {
     ifPending: given["if-pending"] as EnqueueOptions["ifPending"],
     headers: headersOf(words),
     idempotencyKey: given.idempotency,
-    transaction: given.transaction ? fakeTransaction : undefined,
+    transaction: transactions[given.transaction],
   };
 }
 
@@ -81,7 +86,8 @@ function reportFailures(error: unknown): never {
 }
 
 export async function serveTasks(queue: string, declarations: string[]): Promise<void> {
-  const tasks = new Tasks(queue, { logger, timeoutMs: optionalNumber(process.env.RETRY_MS) });
+  const { RETRY_MS, DEDUP_MS } = process.env;
+  const tasks = new Tasks(queue, { logger, timeoutMs: optionalNumber(RETRY_MS), dedupWindowMs: optionalNumber(DEDUP_MS) });
   const declared = Object.fromEntries(declarations.map((each) => declare(tasks, each)).map((task) => [task.name, task]));
   const enqueue = ([task, script, ...words]: string[]) => declared[task].enqueue({ script }, enqueueOptions(words));
   function* jobsOf(file: string): Generator<Job> {
@@ -94,6 +100,8 @@ export async function serveTasks(queue: string, declarations: string[]): Promise
     async together(file) {
       await Promise.all(linesOf(file).map((words, index) => enqueue(words).catch((error) => say("failed", index, failure(error)))));
     },
+    "in-order": (file) => calls.together(file),
+    record: () => void tasks.record(),
     many: (file) => tasks.enqueueMany(jobsOf(file)).then(String, reportFailures),
     cancel: async (name, key) => String(await tasks.cancel({ name, key })),
     work(concurrency, ...words) {

@@ -26,10 +26,9 @@ func (r *Registry) enqueue(ctx context.Context, job Job) (hqueue.Receipt, error)
 	case job.err != nil:
 		return hqueue.Receipt{}, job.err
 	case recording != nil:
-		recording.addJob(RecordedJob{Task: job.Task(), Argument: job.argument, Value: job.put.Value, Options: job.options})
-		return hqueue.Receipt{}, nil
+		return recording.addJob(job)
 	case job.options.Transaction != nil:
-		return hqueue.Receipt{}, job.options.Transaction.put(ctx, r.queue, job.put)
+		return hqueue.Receipt{}, r.putInOutbox(ctx, job.options.Transaction, []hqueue.Put{job.put})
 	case job.put.Name != "":
 		return r.storeNamed(ctx, job.put)
 	default:

@@ -50,6 +50,19 @@ func (j Job) Argument() any {
 	return j.argument
 }
 
+// in returns the job as a part of the transaction, unless that is nil.
+func (j Job) in(tx Transaction) Job {
+	switch {
+	case tx == nil || j.err != nil:
+	case j.options.Transaction != nil:
+		j.err = usagef("a job of EnqueueManyIn cannot have a Transaction of its own")
+	default:
+		j.options.Transaction = tx
+		j.err = j.options.checkTransaction()
+	}
+	return j
+}
+
 func (o JobOptions) put(task string, value []byte) hqueue.Put {
 	key := cmp.Or(o.Key, o.Name)
 	if key == "" && o.IdempotencyKey != "" {

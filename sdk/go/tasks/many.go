@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	hqueue "hqueue.invalid/sdk/go"
 )
@@ -49,8 +50,23 @@ func (e *ManyError) Unwrap() error {
 
 // EnqueueMany stores jobs in chunks, keeps the order of each key, and returns how many are stored, including duplicates. RetryFor applies
 // to each chunk. It is not atomic: after a failure it stops, and returns a [*ManyError].
+//
+// A job with a Transaction is written before the next one is taken, so the sequence may commit in between. [Registry.EnqueueManyIn] is faster.
 func (r *Registry) EnqueueMany(ctx context.Context, jobs iter.Seq[Job]) (int, error) {
-	b := &bulk{registry: r, isIdempotent: map[string]bool{}}
+	return r.enqueueMany(ctx, nil, jobs)
+}
+
+// EnqueueManyIn is like [Registry.EnqueueMany], but puts all jobs into the outbox of one transaction, with one statement for each chunk.
+// The transaction must stay open until it returns. A job cannot have a Name, an IdempotencyKey or a Transaction of its own.
+func (r *Registry) EnqueueManyIn(ctx context.Context, tx Transaction, jobs iter.Seq[Job]) (int, error) {
+	if tx == nil {
+		return 0, usagef("EnqueueManyIn needs a transaction")
+	}
+	return r.enqueueMany(ctx, tx, jobs)
+}
+
+func (r *Registry) enqueueMany(ctx context.Context, tx Transaction, jobs iter.Seq[Job]) (int, error) {
+	b := &bulk{registry: r, transaction: tx, isIdempotent: map[string]bool{}}
 	b.takeAll(ctx, jobs)
 	if len(b.failed) > 0 {
 		return b.taken - len(b.failed), &ManyError{Taken: b.taken, Failed: b.failed}
@@ -61,8 +77,10 @@ func (r *Registry) EnqueueMany(ctx context.Context, jobs iter.Seq[Job]) (int, er
 // A bulk is one call of EnqueueMany.
 type bulk struct {
 	registry *Registry
-	taken    int
-	failed   []FailedJob
+	// transaction is that of EnqueueManyIn, or nil.
+	transaction Transaction
+	taken       int
+	failed      []FailedJob
 	// chunk holds the last jobs taken, which are not sent yet.
 	chunk []Job
 	bytes int
@@ -88,7 +106,9 @@ func (b *bulk) take(ctx context.Context, job Job) {
 	r := b.registry
 	put := job.put
 	size := sizeOf(put)
-	goesAlone := job.registry != r || job.err != nil || put.Name != "" || job.options.Transaction != nil || r.currentRecording() != nil
+	// A failure reports the job as it was given, so that it can go into another transaction.
+	bound := job.in(b.transaction)
+	goesAlone := job.registry != r || bound.err != nil || put.Name != "" || job.options.Transaction != nil || r.currentRecording() != nil
 	isOrdered := put.Key != "" && put.Delay == 0 && put.DeliverAt.IsZero()
 	isIdempotent := put.IdempotencyKey != ""
 	earlier, hasEarlier := b.isIdempotent[put.Key]
@@ -99,7 +119,7 @@ func (b *bulk) take(ctx context.Context, job Job) {
 	case len(b.failed) > 0:
 		b.note(b.taken, job, usageError{ErrNotSent})
 	case goesAlone:
-		_, err := r.enqueue(ctx, job)
+		_, err := r.enqueue(ctx, bound)
 		b.note(b.taken, job, err)
 	default:
 		b.chunk = append(b.chunk, job)
@@ -119,7 +139,12 @@ func (b *bulk) flush(ctx context.Context) {
 	for i, job := range b.chunk {
 		puts[i] = job.put
 	}
-	_, failures := b.registry.store(ctx, puts)
+	var failures []error
+	if b.transaction != nil {
+		failures = slices.Repeat([]error{b.registry.putInOutbox(ctx, b.transaction, puts)}, len(puts))
+	} else {
+		_, failures = b.registry.store(ctx, puts)
+	}
 	for i, job := range b.chunk {
 		b.note(b.taken-len(b.chunk)+i, job, failures[i])
 	}

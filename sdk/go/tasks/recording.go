@@ -1,10 +1,14 @@
 package tasks
 
 import (
+	"bytes"
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
+
+	hqueue "hqueue.invalid/sdk/go"
 )
 
 // A Recording collects enqueues and cancels in place of a broker, for unit tests.
@@ -16,6 +20,15 @@ type Recording struct {
 	cancels []RecordedCancel
 	// pending holds the names and keys of the recorded jobs that a cancel would find.
 	pending map[RecordedCancel]bool
+	// originals holds the first job with each idempotency key.
+	originals map[idempotencyScope]hqueue.Put
+}
+
+// An idempotencyScope is what two jobs must share for a broker to be sure to compare them.
+type idempotencyScope struct {
+	idempotencyKey string
+	key            string
+	isDelayed      bool
 }
 
 // A RecordedJob is one enqueue.
@@ -42,7 +55,7 @@ func (r *Registry) Record() *Recording {
 	if r.recording != nil {
 		panic("tasks: the registry is already recording")
 	}
-	r.recording = &Recording{registry: r, pending: map[RecordedCancel]bool{}}
+	r.recording = &Recording{registry: r, pending: map[RecordedCancel]bool{}, originals: map[idempotencyScope]hqueue.Put{}}
 	return r.recording
 }
 
@@ -61,7 +74,7 @@ func (r *Recording) Stop() {
 	}
 }
 
-// Jobs returns the enqueues so far, in order.
+// Jobs returns the enqueues so far, in order, including duplicates.
 func (r *Recording) Jobs() []RecordedJob {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
@@ -75,14 +88,43 @@ func (r *Recording) Cancels() []RecordedCancel {
 	return slices.Clone(r.cancels)
 }
 
-func (r *Recording) addJob(job RecordedJob) {
+func (r *Recording) addJob(job Job) (hqueue.Receipt, error) {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
-	job.Options.Headers = maps.Clone(job.Options.Headers)
-	r.jobs = append(r.jobs, job)
-	if name := job.Options.Name; name != "" {
-		r.pending[RecordedCancel{Name: name, Key: cmp.Or(job.Options.Key, name)}] = true
+	isDuplicate, err := r.deduplicate(job.put)
+	if err != nil {
+		return hqueue.Receipt{}, err
 	}
+	options := job.options
+	options.Headers = maps.Clone(options.Headers)
+	r.jobs = append(r.jobs, RecordedJob{Task: job.Task(), Argument: job.argument, Value: job.put.Value, Options: options})
+	if options.Name != "" {
+		r.pending[RecordedCancel{Name: options.Name, Key: job.put.Key}] = true
+	}
+	return hqueue.Receipt{Duplicate: isDuplicate}, nil
+}
+
+// deduplicate treats an idempotency key as a broker does. It needs the mutex.
+func (r *Recording) deduplicate(put hqueue.Put) (isDuplicate bool, err error) {
+	if put.IdempotencyKey == "" {
+		return false, nil
+	}
+	scope := idempotencyScope{idempotencyKey: put.IdempotencyKey, key: put.Key, isDelayed: put.Delay != 0 || !put.DeliverAt.IsZero()}
+	put.Headers = maps.Clone(put.Headers)
+	delete(put.Headers, "traceparent")
+	delete(put.Headers, "tracestate")
+	original, isRepeat := r.originals[scope]
+	if !isRepeat {
+		r.originals[scope] = put
+	} else if !hasSameContent(original, put) {
+		return false, fmt.Errorf("the idempotency key was already used for different content: %w", &hqueue.Error{Code: hqueue.CodeInvalid})
+	}
+	return isRepeat, nil
+}
+
+func hasSameContent(a, b hqueue.Put) bool {
+	isDueAlike := a.Delay == b.Delay && a.DeliverAt.UnixMilli() == b.DeliverAt.UnixMilli()
+	return isDueAlike && a.Topic == b.Topic && bytes.Equal(a.Value, b.Value) && maps.Equal(a.Headers, b.Headers)
 }
 
 // addCancel reports whether a recorded job had that name and key.

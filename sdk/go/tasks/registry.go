@@ -15,12 +15,15 @@ import (
 	"hqueue.invalid/sdk/go/internal/worker"
 )
 
-var ensureJobQueue = bridge.EnsureJobQueue.(func(context.Context, *hqueue.Client, string, hqueue.QueueOptions) error)
+var ensureJobQueue = bridge.EnsureJobQueue.(func(context.Context, *hqueue.Client, string, hqueue.QueueOptions, time.Duration) error)
 
 const (
 	defaultRetryFor = 30 * time.Second
 	// maxRetryFor keeps every try well within the default deduplication window of two minutes.
 	maxRetryFor = time.Minute
+	// The retries of a delayed job need the default window, and a broker allows no more than a day.
+	minDedupWindow = 2 * time.Minute
+	maxDedupWindow = 24 * time.Hour
 )
 
 // A Config holds the settings of a [Registry].
@@ -38,6 +41,9 @@ type Config struct {
 	// LossyArguments lets encoding/json change an argument instead of failing the enqueue or the job. It then rounds a large integer
 	// in an untyped field, replaces invalid Unicode, and writes a struct without exported fields as an empty object.
 	LossyArguments bool
+	// DedupWindow is how long an idempotency key is remembered, from 2 minutes, the default, to 24 hours. Like Queue, it applies only
+	// if the queue has to be created.
+	DedupWindow time.Duration
 }
 
 // A Registry defines, enqueues and runs the tasks of one queue. It is safe for concurrent use.
@@ -47,6 +53,8 @@ type Registry struct {
 
 	// closing makes a second Close wait for the first.
 	closing sync.Mutex
+	// autoCommitWarning is logged for the first job whose Transaction turns out to be none.
+	autoCommitWarning sync.Once
 
 	mutex  sync.Mutex
 	client *hqueue.Client
@@ -66,13 +74,17 @@ type Registry struct {
 	startError error
 }
 
-// New returns a registry for a queue. It needs no broker, so it can initialize a package variable. It panics if RetryFor is out of range.
+// New returns a registry for a queue. It needs no broker, so it can initialize a package variable. It panics if RetryFor or
+// DedupWindow is out of range.
 func New(queue string, config Config) *Registry {
 	if config.RetryFor == 0 {
 		config.RetryFor = defaultRetryFor
 	}
 	if config.RetryFor < time.Second || config.RetryFor > maxRetryFor {
 		panic("tasks: RetryFor must be 1 to 60 seconds")
+	}
+	if config.DedupWindow != 0 && (config.DedupWindow < minDedupWindow || config.DedupWindow > maxDedupWindow) {
+		panic("tasks: DedupWindow must be 2 minutes to 24 hours")
 	}
 	return &Registry{queue: queue, config: config, client: config.Client, calls: &sync.WaitGroup{}, handlers: map[string]*handler{}}
 }
@@ -159,7 +171,7 @@ func isQueueMissing(err error) bool {
 
 // createQueue stores no job, so its error never has MaybeStored.
 func (r *Registry) createQueue(ctx context.Context, client *hqueue.Client) error {
-	err := ensureJobQueue(ctx, client, r.queue, r.config.Queue)
+	err := ensureJobQueue(ctx, client, r.queue, r.config.Queue, r.config.DedupWindow)
 	var failure *hqueue.Error
 	if !errors.As(err, &failure) {
 		return err

@@ -16,6 +16,12 @@ import (
 const outboxStatement = "SELECT hqueue_outbox.put($1::text, $2::text, $3::text, $4::text, $5::text::jsonb, " +
 	"coalesce($6::text::interval, make_interval(secs => extract(epoch FROM $7::text::timestamptz - clock_timestamp()))))"
 
+// bulkStatement takes a JSON array with the last six parameters of outboxStatement for each job. Its text does not depend on their number,
+// so a driver prepares it once.
+const bulkStatement = "SELECT hqueue_outbox.put($1::text, job->>0, job->>1, job->>2, (job->>3)::jsonb, " +
+	"coalesce((job->>4)::interval, make_interval(secs => extract(epoch FROM (job->>5)::timestamptz - clock_timestamp())))) " +
+	"FROM jsonb_array_elements($2::text::jsonb) WITH ORDINALITY AS jobs (job, place) ORDER BY place"
+
 // A Transaction runs a statement in the caller's PostgreSQL transaction. [SQL] and [Pgx] make one.
 type Transaction func(ctx context.Context, statement string, arguments ...any) error
 
@@ -27,23 +33,37 @@ func (t Transaction) MarshalJSON() ([]byte, error) {
 	return []byte("null"), nil
 }
 
-// SQL adapts a *sql.Tx, or anything else with its method ExecContext.
+// SQL adapts a *sql.Tx, or anything else with its method ExecContext. A *sql.DB commits each job at once, and causes a warning.
 func SQL[R any](tx interface {
 	ExecContext(context.Context, string, ...any) (R, error)
 }) Transaction {
-	return withoutResult(tx.ExecContext)
+	return adapt(tx, tx.ExecContext)
 }
 
-// Pgx adapts a pgx.Tx, or anything else with its method Exec.
+// Pgx adapts a pgx.Tx, or anything else with its method Exec. A pool, or a connection outside a transaction, commits each job at once,
+// and causes a warning.
 func Pgx[R any](tx interface {
 	Exec(context.Context, string, ...any) (R, error)
 }) Transaction {
-	return withoutResult(tx.Exec)
+	return adapt(tx, tx.Exec)
 }
 
-func withoutResult[R any](exec func(context.Context, string, ...any) (R, error)) Transaction {
+// An outboxContext tells [SQL] and [Pgx] which registry is calling, since a Transaction has no parameter for that.
+type outboxContext struct {
+	context.Context
+	registry *Registry
+}
+
+func adapt[R any](handle any, exec func(context.Context, string, ...any) (R, error)) Transaction {
 	return func(ctx context.Context, statement string, arguments ...any) error {
+		caller, isEnqueue := ctx.(outboxContext)
+		if isEnqueue {
+			ctx = caller.Context
+		}
 		_, err := exec(ctx, statement, arguments...)
+		if err == nil && isEnqueue && isAutoCommitting(handle) {
+			caller.registry.warnOfAutoCommit(handle)
+		}
 		return err
 	}
 }
@@ -61,7 +81,29 @@ func (o JobOptions) checkTransaction() error {
 	return nil
 }
 
-func (tx Transaction) put(ctx context.Context, queue string, put hqueue.Put) error {
+// putInOutbox runs one statement for one or more jobs.
+func (r *Registry) putInOutbox(ctx context.Context, tx Transaction, puts []hqueue.Put) error {
+	rows := make([][]any, len(puts))
+	for i, put := range puts {
+		rows[i] = outboxParameters(put)
+	}
+	statement := outboxStatement
+	parameters := rows[0]
+	subject := "a job of task " + puts[0].Topic
+	if len(rows) > 1 {
+		// Strings and nils always have an encoding.
+		encoded, _ := json.Marshal(rows)
+		statement = bulkStatement
+		parameters = []any{string(encoded)}
+		subject = fmt.Sprintf("%d jobs", len(rows))
+	}
+	if err := tx(outboxContext{ctx, r}, statement, append([]any{r.queue}, parameters...)...); err != nil {
+		return usagef("cannot put %s into the outbox: %w", subject, err)
+	}
+	return nil
+}
+
+func outboxParameters(put hqueue.Put) []any {
 	var headers, delay, deliverAt any
 	if len(put.Headers) > 0 {
 		// A map of strings always has an encoding.
@@ -75,8 +117,5 @@ func (tx Transaction) put(ctx context.Context, queue string, put hqueue.Put) err
 		deliverAt = put.DeliverAt.UTC().Format(time.RFC3339Nano)
 	}
 	key := cmp.Or(put.Key, bridge.NoKeyPrefix+rand.Text())
-	if err := tx(ctx, outboxStatement, queue, put.Topic, string(put.Value), key, headers, delay, deliverAt); err != nil {
-		return usagef("cannot put a job of task %s into the outbox: %w", put.Topic, err)
-	}
-	return nil
+	return []any{put.Topic, string(put.Value), key, headers, delay, deliverAt}
 }

@@ -44,7 +44,7 @@ const DEFAULT_TTL_MS = 7 * 86_400_000;
 /** For the SDK's own use. */
 export let sessionOf: (client: Client) => Session;
 /** For the task layer. It marks a new queue, so that the broker reports it while it has no subscriber. */
-export let ensureJobQueue: (client: Client, name: string, options: QueueOptions & CallOptions) => Promise<Queue>;
+export let ensureJobQueue: (client: Client, name: string, options: QueueOptions & CallOptions, dedupWindowMs?: number) => Promise<Queue>;
 
 /** One client serves a whole process. While it has no worker and nothing to send, it does not keep the process alive. */
 export class Client {
@@ -52,7 +52,7 @@ export class Client {
 
   static {
     sessionOf = (client) => client.#session;
-    ensureJobQueue = (client, name, options) => client.#ensureQueue(name, options, "jobs");
+    ensureJobQueue = (client, name, options, dedupWindowMs) => client.#ensureQueue(name, options, "jobs", dedupWindowMs);
   }
 
   /** Creates a client that connects on first use. A string is the URL. */
@@ -78,7 +78,7 @@ export class Client {
     return this.#ensureQueue(name, options, "");
   }
 
-  async #ensureQueue(name: string, options: QueueOptions & CallOptions, purpose: string): Promise<Queue> {
+  async #ensureQueue(name: string, options: QueueOptions & CallOptions, purpose: string, dedupWindowMs?: number): Promise<Queue> {
     checkOptions("ensureQueue", options);
     const queue = this.queue(name);
     const spec = new Writer()
@@ -86,6 +86,7 @@ export class Client {
       .i32(F.QUEUE_SPEC_PARTITIONS, checkInteger("partitions", options.partitions ?? DEFAULT_PARTITIONS, 1, MAX_PARTITIONS))
       .i64(F.QUEUE_SPEC_TTL_SECONDS, Math.round(checkNumber("ttlMs", options.ttlMs ?? DEFAULT_TTL_MS, 1000) / 1000))
       .dataMap(F.QUEUE_SPEC_CONFIGURATION, [])
+      .i64(F.QUEUE_SPEC_DEDUP_WINDOW_MS, dedupWindowMs)
       .data(F.QUEUE_SPEC_PURPOSE, purpose);
     const link = this.#session.queries;
     try {

@@ -44,6 +44,7 @@ const TASK: Names<TaskOptions<never>> = {
 };
 const TASKS: Names<TasksOptions> = {
   ...QUEUE,
+  dedupWindowMs: true,
   client: true,
   timeoutMs: true,
   around: true,

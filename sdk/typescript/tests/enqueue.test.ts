@@ -43,6 +43,31 @@ test("an enqueue that waits for its partition delays only the cancel of its name
   assert.equal(await cancelled, true);
 });
 
+test("an enqueue that waits for an earlier one of its key can be aborted or time out", async (t) => {
+  const proxy = await startProxy(t, (await Broker.start(t)).url);
+  const client = new Client({ url: proxy.url });
+  atEnd(t, () => client.close());
+  const tasks = new Tasks("jobs", { client, partitions: 1 });
+  const step = tasks.declare<{ name: string }>("step");
+  const stop = new AbortController();
+  await step.enqueue({ name: "first" }, { key: "a" });
+  proxy.holds = "publishMany";
+  const held = step.enqueue({ name: "held" }, { key: "a", idempotencyKey: "held" });
+  const aborted = [1, 2].map(() => step.enqueue({ name: "aborted" }, { key: "a", signal: stop.signal }));
+  const late = step.enqueue({ name: "late" }, { key: "a", timeoutMs: 1 });
+  const bulk = tasks.enqueueMany(["a", "b"].map((key) => step.job({ name: `bulk ${key}` }, { key })));
+  stop.abort(new Error("enough"));
+  await Promise.all([...aborted.map((each) => assert.rejects(each, /enough/)), assert.rejects(late, { code: "TIMEOUT", maybeStored: false })]);
+  await until("the held call", () => proxy.release !== undefined);
+  const last = step.enqueue({ name: "last" }, { key: "b" });
+  await step.enqueue({ name: "other" }, { key: "c" });
+  proxy.release?.();
+  await Promise.all([held, bulk, last]);
+  const stored = (await all(tasks.queue.scan())).filter(({ key }) => key !== "c").map((message) => message.json());
+  const expected = ["first", "held", "bulk a", "bulk b", "last"].map((name) => ({ name }));
+  assert.deepEqual(stored, expected);
+});
+
 test("a full queue takes few calls to refuse many jobs", async (t) => {
   const broker = await Broker.start(t);
   await broker.run("create", "jobs", "--partitions", "1", "--max-bytes", "100KB");

@@ -1,13 +1,17 @@
 // Enqueues in transactions of a real PostgreSQL server, with the usual drivers.
 
 import assert from "node:assert/strict";
-import { chmodSync, readdirSync } from "node:fs";
+import { chmodSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { Tasks } from "hqueue-sdk";
+import { drizzle } from "drizzle-orm/node-postgres";
+import { Tasks, type Transaction } from "hqueue-sdk";
+import knex from "knex";
 import pg from "pg";
 import postgres from "postgres";
-import { all, atEnd, Broker, directory, freePort, hqueue, run, until } from "./support";
+import { fromDrizzle } from "./adapters/drizzle";
+import { fromKnex } from "./adapters/knex";
+import { all, atEnd, Broker, directory, freePort, hqueue, PACKAGE, run, until } from "./support";
 
 const VERSIONS = "/usr/lib/postgresql";
 const HOUR_MS = 3_600_000;
@@ -63,4 +67,70 @@ test("a job is stored if its transaction commits", async (t) => {
     [{ to: "Zoë\0" }, "o'neil", "é"],
   ]);
   for (const due of await delayed()) assert.equal(Math.round((Date.parse(due) - startedAt) / HOUR_MS), 1);
+});
+
+test("pools, connections and query builders", async (t) => {
+  const url = await startPostgres(t);
+  const pool = new pg.Pool({ connectionString: url });
+  const builder = knex({ client: "pg", connection: url });
+  // The server may stop before an ended pool has closed its sockets.
+  pool.on("error", () => undefined);
+  atEnd(t, () => Promise.all([pool.end(), builder.destroy()]));
+  await pool.query(await hqueue("outbox", "sql"));
+  const valuesIn = async (queue: string) => {
+    const { rows } = await pool.query("SELECT value FROM hqueue_outbox.messages WHERE queue = $1 ORDER BY id", [queue]);
+    return rows.map(({ value }) => JSON.parse(value));
+  };
+
+  const transactions: Record<string, (work: (transaction: Transaction) => Promise<void>) => Promise<void>> = {
+    drizzle: (work) => drizzle(pool).transaction((tx) => work(fromDrizzle(tx))),
+    knex: (work) => builder.transaction((trx) => work(fromKnex(trx))),
+  };
+  for (const [name, transact] of Object.entries(transactions)) {
+    await t.test(`the manual's adapter for ${name} commits and rolls back`, async () => {
+      const source = readFileSync(join(PACKAGE, `tests/adapters/${name}.ts`), "utf8");
+      assert.ok(readFileSync(join(PACKAGE, "../../docs/typescript.md"), "utf8").includes(source));
+      const tasks = new Tasks(name);
+      const mail = tasks.declare<{ to: string }>("mail");
+      const mails = Array.from({ length: 1200 }, (_, n) => ({ to: `${n} o'Zoë\0 "\\ ? $1` }));
+      const enqueueAll = async (transaction: Transaction) => {
+        await mail.enqueue(mails[0], { transaction });
+        await tasks.enqueueMany(mails.slice(1).map((each) => mail.job(each, { transaction })));
+      };
+      const declined = transact((transaction) => enqueueAll(transaction).then(() => Promise.reject(new Error("declined"))));
+      await assert.rejects(declined, /declined/);
+      await transact(enqueueAll);
+      assert.deepEqual(await valuesIn(name), mails);
+    });
+  }
+
+  await t.test("only a pool and a client outside a transaction cause a warning", async (inner) => {
+    const countWarnings = async (transaction: Transaction) => {
+      const warn = inner.mock.fn();
+      const ping = new Tasks("warned", { logger: { warn, error: warn } }).declare("ping");
+      await ping.enqueue(undefined, { transaction });
+      await ping.enqueue(undefined, { transaction });
+      return warn.mock.callCount();
+    };
+    const client = await pool.connect();
+    atEnd(inner, () => client.release());
+    assert.deepEqual([await countWarnings(pool), await countWarnings(client)], [1, 1]);
+    await client.query("BEGIN");
+    assert.equal(await countWarnings(client), 0);
+    await client.query("ROLLBACK");
+    assert.equal((await valuesIn("warned")).length, 4);
+  });
+});
+
+test("a bulk call gives each transaction its own jobs", async () => {
+  const tasks = new Tasks("jobs");
+  const ping = tasks.declare("ping");
+  const written: string[] = [];
+  const [a, b] = ["a", "b"].map((name): Transaction => ({
+    async query(_text, values) {
+      for (const [key] of values.join().matchAll(/key\d/g)) written.push(`${name} ${key}`);
+    },
+  }));
+  await tasks.enqueueMany([a, a, b, b, a].map((transaction, n) => ping.job(undefined, { transaction, key: `key${n}` })));
+  assert.deepEqual(written, ["a key0", "a key1", "b key2", "b key3", "a key4"]);
 });

@@ -2,7 +2,7 @@
 
 import { checkNumber } from "../check";
 import { hasCode, HQueueError } from "../errors";
-import { now, within } from "../time";
+import { ignorable, now, within } from "../time";
 import type { Struct } from "../wire/reader";
 import { type Brokers, NO_ARGUMENTS } from "./brokers";
 import type { CallLimits, Connection } from "./connection";
@@ -80,6 +80,16 @@ export class Link {
       if (mayRenew && hasCode(error, "UNAUTHENTICATED")) return this.once(deadline, work, false);
       throw error;
     }
+  }
+
+  /** Like `once`, for a call that changes nothing. On an idle connection, it shares a round trip with the ping. */
+  async lookUp<T>(deadline: number, work: (connection: Connection) => Promise<T>): Promise<T> {
+    const idle = this.#connection;
+    if (!idle?.isUsable || this.#trusted()) return this.once(deadline, work);
+    const checked = this.#acquire(deadline);
+    const early = ignorable(work(idle));
+    await checked;
+    return this.once(deadline, (connection) => (connection === idle ? early : work(connection)));
   }
 
   /** Lets the calls in flight finish. */

@@ -65,11 +65,11 @@ export class Layout {
     if (this.#isAllUp) this.#countedAt = sentAt;
   }
 
-  noteFailed(partition: number, error: HQueueError): void {
+  noteFailed(partition: number): void {
     const owner = this.#owners[partition];
     this.#isAllUp = false;
     this.#avoided.set(partition, now() + AVOID_MS);
-    if (owner && hasCode(error, "OFFLINE", "TIMEOUT")) this.#avoided.set(owner, now() + AVOID_MS);
+    if (owner) this.#avoided.set(owner, now() + AVOID_MS);
   }
 
   /** The partitions take turns, except those that seem to be down. A slow owner is the second choice, and one that has failed the third. */
@@ -115,7 +115,7 @@ export class Layout {
   async #lookUp(deadline: number): Promise<string[]> {
     const args = new Writer().data(F.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, this.queue).finish();
     const limits = { patienceMs: patienceMs(this.#timeouts) };
-    const reply = await this.#link.once(deadline, (connection) => connection.call("getQueueLocations", args, deadline, limits));
+    const reply = await this.#link.lookUp(deadline, (connection) => connection.call("getQueueLocations", args, deadline, limits));
     return reply.texts(RESULT);
   }
 }

@@ -27,6 +27,15 @@ export interface Batch<T> {
   maybeStored: boolean;
   isInFlight: boolean;
   timeouts: number;
+  /**
+   * Set if it was refused for its size after an attempt that may be stored, so that only its first message is sent. A broker refuses that
+   * if it has stored the whole batch under this number. See "A batch that is too large" in docs/protocol.md.
+   */
+  probe?: { maybeStored: boolean };
+}
+
+export function itemsToSend<T>(batch: Batch<T>): T[] {
+  return batch.probe ? batch.items.slice(0, 1) : batch.items;
 }
 
 /** Large enough for a sync to be a small part of the cost, and small enough for a retry to be cheap. */
@@ -82,11 +91,10 @@ export class Partition<T extends Item> {
     this.#batches.shift();
   }
 
-  /** Replaces the current batch by its halves. The later batches get new numbers too, since numbers must rise. */
-  split(): void {
+  /** Replaces the current batch by its first `count` messages and the rest. The later batches get new numbers too, since numbers must rise. */
+  split(count = Math.ceil(this.current().items.length / 2)): void {
     const [items = [], ...later] = this.#batches.splice(0).map((batch) => batch.items);
-    const half = Math.ceil(items.length / 2);
-    this.#batches.push(...[items.slice(0, half), items.slice(half), ...later].map((each) => this.#numbered(each)));
+    this.#batches.push(...[items.slice(0, count), items.slice(count), ...later].map((each) => this.#numbered(each)));
   }
 
   /** Removes the matching messages that are in no batch yet. */

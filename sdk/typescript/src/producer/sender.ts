@@ -12,7 +12,7 @@ import { RESULT } from "../wire/framing";
 import type { Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
 import type { Layout } from "./layout";
-import { type Batch, type Item, Partition, partitionOf, WITHDRAWN } from "./partition";
+import { type Batch, type Item, itemsToSend, Partition, partitionOf, WITHDRAWN } from "./partition";
 
 /** Together with one more batch, a call stays below the limit of a request. */
 const CALL_BYTES = 4 << 20;
@@ -245,7 +245,7 @@ export class Sender<T extends Item> {
       if (batch.items.length === 0) continue;
       batch.isInFlight = true;
       timeouts = Math.max(timeouts, batch.timeouts);
-      const messages = batch.items.map((item) => item.encoded);
+      const messages = itemsToSend(batch).map((item) => item.encoded);
       const request = new Writer()
         .structs(F.PUBLISH_REQUEST_MESSAGES, messages)
         .i16(F.PUBLISH_REQUEST_PARTITION_ID, partition.number)
@@ -262,22 +262,31 @@ export class Sender<T extends Item> {
   }
 
   #onStored(partition: Partition<T>, batch: Batch<T>, result: Struct, sentAt: number): void {
+    const stored = itemsToSend(batch);
+    if (stored.length < batch.items.length) partition.split(stored.length);
     partition.finish();
     partition.isBusy = false;
     partition.failures = 0;
     this.#layout.noteStored(result, sentAt);
     for (const [index, id] of result.structs(F.PUBLISH_RESULT_IDS).entries()) {
-      batch.items[index]?.resolve({ partition: partition.number, id: decodeId(id), duplicate: false, replaced: false });
+      stored[index]?.resolve({ partition: partition.number, id: decodeId(id), duplicate: false, replaced: false });
     }
-    this.#settle(batch.items);
+    this.#settle(stored);
   }
 
   #onFailure(partition: Partition<T>, batch: Batch<T>, error: HQueueError): void {
     batch.maybeStored ||= error.maybeStored;
+    if (batch.probe) batch.probe.maybeStored ||= error.maybeStored;
     if (isTransient(error)) return this.#retryLater(partition, batch, error);
     partition.isBusy = false;
     const canSplit = batch.items.length > 1 && !batch.maybeStored;
     if (canSplit && hasCode(error, "TOO_LARGE", "NO_SPACE")) return partition.split();
+    // If a probe may be stored, the broker could take the next one for its repeat.
+    if (error.code === "TOO_LARGE" && batch.items.length > 1 && !batch.probe?.maybeStored) {
+      if (batch.probe) this.#settle(batch.items.splice(0, 1), withMaybeStored(error, true));
+      batch.probe = { maybeStored: false };
+      return;
+    }
     // The queue may have been dropped, or created again with fewer partitions.
     this.#layout.invalidate();
     if (this.#sendsJobs && !batch.maybeStored && hasCode(error, "NOT_FOUND", "INVALID")) {
@@ -301,7 +310,7 @@ export class Sender<T extends Item> {
     const unsent = partition.takeWaiting(isExpired);
     if (error.code === "TIMEOUT") batch.timeouts += 1;
     partition.failures += 1;
-    this.#layout.noteFailed(partition.number, error);
+    this.#layout.noteFailed(partition.number);
     this.#pause(error, partition.failures, () => {
       if (this.#sendsJobs) this.#placeAgain(partition, (item) => !item.key);
       partition.isBusy = false;
@@ -324,6 +333,6 @@ export class Sender<T extends Item> {
 
 function resultFor(batch: Batch<Item>, outcome: Struct | undefined): Struct | HQueueError {
   const result = decodeOutcome(outcome);
-  if (result instanceof HQueueError || result.structs(F.PUBLISH_RESULT_IDS).length === batch.items.length) return result;
+  if (result instanceof HQueueError || result.structs(F.PUBLISH_RESULT_IDS).length === itemsToSend(batch).length) return result;
   return new HQueueError("INTERNAL", "the broker's reply lacks the ids of a batch", { maybeStored: true });
 }

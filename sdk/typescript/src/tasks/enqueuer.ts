@@ -4,13 +4,14 @@ import { checkNumber } from "../check";
 import { DEFAULT_TIMEOUT_MS } from "../client";
 import { withJobId } from "../job-id";
 import type { JobStatus } from "../job-status";
+import type { Log } from "../log";
 import type { Data } from "../message";
 import type { CallOptions } from "../net/link";
 import { checkOptions } from "../options";
 import { Pending } from "../pending";
 import type { Receipt } from "../put";
 import { Many } from "./many";
-import { putInOutbox } from "./outbox";
+import { Outbox } from "./outbox";
 import { errorOf, Outgoing } from "./outgoing";
 import type { Recorder } from "./recording";
 import type { Sender } from "./sender";
@@ -51,12 +52,14 @@ export class Enqueuer {
   recorder: Recorder | undefined;
   readonly #queue: string;
   readonly #sender: () => Sender;
+  readonly #outbox: Outbox;
   readonly #timeoutMs: number;
 
   /** `sender` is called only when a broker is needed. */
-  constructor(queue: string, sender: () => Sender, timeoutMs = DEFAULT_TIMEOUT_MS) {
+  constructor(queue: string, sender: () => Sender, log: Log, timeoutMs = DEFAULT_TIMEOUT_MS) {
     this.#queue = queue;
     this.#sender = sender;
+    this.#outbox = new Outbox(queue, log);
     this.#timeoutMs = checkTimeout(timeoutMs);
   }
 
@@ -93,9 +96,10 @@ export class Enqueuer {
   #store(jobs: Outgoing[], sender: () => Sender, timeoutMs: number, signal: AbortSignal | undefined): Promise<unknown> {
     signal?.throwIfAborted();
     if (this.recorder) {
-      for (const job of jobs) job.receipt = this.recorder.put(job);
+      for (const job of jobs) this.recorder.put(job);
       return Promise.resolve();
     }
-    return jobs[0]?.way === "outbox" ? putInOutbox(this.#queue, jobs[0]) : sender().store(jobs, timeoutMs, signal);
+    const transaction = jobs[0]?.options.transaction;
+    return transaction ? this.#outbox.put(transaction, jobs) : sender().store(jobs, timeoutMs, signal);
   }
 }

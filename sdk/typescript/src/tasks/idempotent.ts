@@ -91,7 +91,7 @@ export class IdempotentCall {
       if (outcome instanceof HQueueError) {
         job.error = outcome;
         job.maybeStored ||= outcome.maybeStored;
-        if (partition !== undefined && isTransient(outcome)) this.#layout.noteFailed(partition, outcome);
+        if (partition !== undefined && isTransient(outcome)) this.#layout.noteFailed(partition);
       } else {
         job.maybeStored = true;
         job.receipt = decodeReceipt(outcome);

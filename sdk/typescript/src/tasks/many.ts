@@ -51,9 +51,9 @@ class Chunk {
     const { outgoing } = entry;
     const first = this.entries[0]?.outgoing;
     const bytes = this.#bytes + outgoing.message.length;
-    if (first && (goesAlone(first) || goesAlone(outgoing) || this.entries.length === CHUNK_JOBS || bytes > CHUNK_BYTES)) return false;
-    if (!outgoing.isMovable && outgoing.way !== "delayed") {
-      const key = typeof outgoing.key === "string" ? outgoing.key : Buffer.from(outgoing.key).toString();
+    if (first && (!goTogether(first, outgoing) || this.entries.length === CHUNK_JOBS || bytes > CHUNK_BYTES)) return false;
+    const key = outgoing.orderKey;
+    if (key !== undefined) {
       if ((this.#ways.get(key) ?? outgoing.way) !== outgoing.way) return false;
       this.#ways.set(key, outgoing.way);
     }
@@ -63,8 +63,8 @@ class Chunk {
   }
 }
 
-function goesAlone({ way }: Outgoing): boolean {
-  return way === "named" || way === "outbox";
+function goTogether(one: Outgoing, other: Outgoing): boolean {
+  return one.way !== "named" && other.way !== "named" && one.options.transaction === other.options.transaction;
 }
 
 /** One call of `enqueueMany`. */

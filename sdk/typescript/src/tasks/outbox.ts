@@ -1,22 +1,55 @@
-// Enqueues a job in the application's PostgreSQL transaction. See docs/outbox.md.
+// Enqueues jobs in the application's PostgreSQL transaction. See docs/outbox.md.
 
 import { isUtf8 } from "node:buffer";
+import type { Log } from "../log";
 import { type Data, dataEntries } from "../message";
 import { dueTime, type Receipt } from "../put";
 import type { Outgoing } from "./outgoing";
+import type { Transaction } from "./task";
 
 /** Every parameter is text, which all drivers pass unchanged. The interval has no days, whose length depends on the time zone. */
 const PUT = `SELECT hqueue_outbox.put($1::text, $2::text, $3::text, $4::text, $5::text::jsonb, interval '1 millisecond' *
   coalesce($6::text::float8, $7::text::float8 - 1000 * extract(epoch FROM clock_timestamp())::float8))`;
 
+/** Takes a JSON array with the last six parameters of PUT for each job, so its text does not depend on their number. */
+const PUT_MANY = `SELECT hqueue_outbox.put($1::text, job->>0, job->>1, job->>2, (job->>3)::jsonb, interval '1 millisecond' *
+  coalesce((job->>4)::float8, (job->>5)::float8 - 1000 * extract(epoch FROM clock_timestamp())::float8))
+  FROM jsonb_array_elements($2::text::jsonb) WITH ORDINALITY AS jobs (job, place) ORDER BY place`;
+
 /** The job gets its partition and its id only when a broker relays it. */
 export const OUTBOX_RECEIPT: Receipt = Object.freeze({ partition: -1, duplicate: false, replaced: false });
 
-export async function putInOutbox(queue: string, job: Outgoing): Promise<void> {
-  // The error of a driver does not say whether the statement has run.
-  job.maybeStored = true;
-  await job.options.transaction?.query(PUT, [queue, ...outboxParameters(job)]);
-  job.receipt = OUTBOX_RECEIPT;
+export class Outbox {
+  readonly #queue: string;
+  readonly #log: Log;
+  #hasWarned = false;
+
+  constructor(queue: string, log: Log) {
+    this.#queue = queue;
+    this.#log = log;
+  }
+
+  /** Runs one statement, and rejects with the driver's error. */
+  async put(transaction: Transaction, jobs: readonly Outgoing[]): Promise<void> {
+    const rows = jobs.map(outboxParameters);
+    // The error of a driver does not say whether the statement has run.
+    for (const job of jobs) job.maybeStored = true;
+    // The driver may have a BEGIN queued before the statement or a COMMIT after it, so one look is not enough.
+    const wasOutside = isOutsideTransaction(transaction);
+    if (rows.length === 1) await transaction.query(PUT, [this.#queue, ...rows.flat()]);
+    else await transaction.query(PUT_MANY, [this.#queue, JSON.stringify(rows)]);
+    for (const job of jobs) job.receipt = OUTBOX_RECEIPT;
+    if (this.#hasWarned || !wasOutside || !isOutsideTransaction(transaction)) return;
+    this.#hasWarned = true;
+    const problem = `a job of queue ${this.#queue} was given a pool or a connection that is not in a transaction`;
+    this.#log.write("warn", `${problem}, so a rollback will not remove it. Pass the client on which you have run BEGIN`);
+  }
+}
+
+/** Recognizes a pool of `pg`, and a client that PostgreSQL has reported as idle. Nothing is known about other objects. */
+function isOutsideTransaction(handle: Transaction & { idleCount?: unknown; getTransactionStatus?: unknown }): boolean {
+  if (typeof handle.idleCount === "number") return true;
+  return typeof handle.getTransactionStatus === "function" && handle.getTransactionStatus() === "I";
 }
 
 /** Throws for what PostgreSQL cannot store as text, since its own error would abort the transaction. */

@@ -30,6 +30,8 @@ export class Outgoing {
   readonly key: Data;
   /** Its key is random, so any partition will do. */
   readonly isMovable: boolean;
+  /** Its key as text, if it must be stored after the earlier jobs that have the same one. */
+  readonly orderKey: string | undefined;
   /** A TMessage, with the key among its headers. */
   readonly message: Buffer;
   /** Set once it is stored. */
@@ -48,6 +50,9 @@ export class Outgoing {
     const key = keyOf(options.key, options.name ?? "");
     this.key = key || inventKey(idempotencyKey);
     this.isMovable = !key && idempotencyKey === undefined;
+    if (key && (this.way === "numbered" || this.way === "idempotent")) {
+      this.orderKey = typeof key === "string" ? key : Buffer.from(key).toString();
+    }
     this.message = checkSize(encodeMessage(task, this.value, options.headers, this.key));
     if (this.way === "outbox") outboxParameters(this);
   }

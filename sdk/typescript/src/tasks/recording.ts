@@ -1,11 +1,15 @@
 // Takes the place of the broker in an application's unit tests.
 
 import { checkData, checkText } from "../check";
-import type { Data } from "../message";
-import type { Receipt } from "../put";
+import { HQueueError } from "../errors";
+import { type Data, dataEntries } from "../message";
+import { dueTime, type Receipt } from "../put";
 import { OUTBOX_RECEIPT } from "./outbox";
 import { keyOf, type Outgoing } from "./outgoing";
 import type { EnqueueOptions } from "./task";
+
+/** A broker ignores these when it compares a repeat with the original. */
+const TRACING_HEADERS = new Set(["traceparent", "tracestate"]);
 
 export interface Recording {
   /** Every enqueue in order, with the options that were given, even if it was replaced or cancelled later. `args` has been through JSON. */
@@ -21,18 +25,21 @@ export class Recorder {
   readonly cancelled: Recording["cancelled"][number][] = [];
   /** The handle for each key and name. */
   readonly #pending = new Map<string, string>();
-  /** The first receipt for each key and idempotency key. */
-  readonly #receipts = new Map<string, Receipt>();
+  /** The first job for each key and idempotency key. As in a broker, delayed jobs are kept apart. */
+  readonly #originals = new Map<string, { content: string; receipt: Receipt }>();
 
-  put({ task, value, key, options }: Outgoing): Receipt {
+  /** Gives the job its outcome. */
+  put(job: Outgoing): void {
+    const { task, value, key, way, options } = job;
+    const slot = options.idempotencyKey && slotOf(`${way} ${Buffer.from(options.idempotencyKey).toString("hex")}`, key);
+    const original = slot ? this.#originals.get(slot) : undefined;
+    if (original && original.content !== contentOf(job)) {
+      job.error = new HQueueError("INVALID", "the idempotency key was already used for different content");
+      return;
+    }
     this.enqueued.push({ task, args: JSON.parse(value), ...options });
-    if (options.idempotencyKey === undefined) return this.#receiptFor(options);
-    const slot = slotOf(Buffer.from(options.idempotencyKey).toString("hex"), key);
-    const first = this.#receipts.get(slot);
-    if (first) return { ...first, duplicate: true };
-    const receipt = this.#receiptFor(options);
-    this.#receipts.set(slot, receipt);
-    return receipt;
+    job.receipt = original ? { ...original.receipt, duplicate: true } : this.#receiptFor(options);
+    if (slot && !original) this.#originals.set(slot, { content: contentOf(job), receipt: job.receipt });
   }
 
   #receiptFor(options: EnqueueOptions): Receipt {
@@ -58,4 +65,13 @@ export class Recorder {
 
 function slotOf(name: string, key: Data | undefined): string {
   return `${Buffer.from(checkData("key", keyOf(key, name))).toString("hex")} ${name}`;
+}
+
+/** What a repeat must have in common with the original. */
+function contentOf({ task, value, options }: Outgoing): string {
+  const { delayMs = 0, deliverAtMs = 0 } = dueTime(options);
+  const headers = dataEntries(options.headers ?? {})
+    .filter(([name]) => !TRACING_HEADERS.has(name))
+    .map(([name, each]) => `${name} ${Buffer.from(each).toString("hex")}`);
+  return JSON.stringify([task, value, delayMs, deliverAtMs, headers.sort()]);
 }

@@ -1,6 +1,6 @@
 // Stores and cancels the jobs of one queue through one client, and retries while the broker restarts.
 
-import { type Client, DEFAULT_TIMEOUT_MS, ensureJobQueue, type QueueOptions, sessionOf } from "../client";
+import { type Client, DEFAULT_TIMEOUT_MS, ensureJobQueue, sessionOf } from "../client";
 import { hasCode, HQueueError } from "../errors";
 import type { Data } from "../message";
 import type { CallLimits } from "../net/connection";
@@ -13,10 +13,12 @@ import { now, within } from "../time";
 import { RESULT, resultOf } from "../wire/framing";
 import type { Struct } from "../wire/reader";
 import { IdempotentCall } from "./idempotent";
+import { KeyOrder } from "./keys";
 import { NameOrder } from "./names";
 import { Numbered } from "./numbered";
 import { keyOf, type Outgoing } from "./outgoing";
 import type { JobOptions } from "./task";
+import type { TasksOptions } from "./tasks";
 
 export class Sender {
   readonly client: Client;
@@ -26,12 +28,13 @@ export class Sender {
   readonly #layout: Layout;
   readonly #numbered: Numbered;
   readonly #names = new NameOrder();
+  readonly #keys = new KeyOrder();
 
-  constructor(client: Client, queue: string, { partitions, ttlMs }: QueueOptions) {
+  constructor(client: Client, queue: string, { partitions, ttlMs, dedupWindowMs }: TasksOptions) {
     this.client = client;
     this.#session = sessionOf(client);
     this.#queue = queue;
-    this.#create = (options) => ensureJobQueue(client, queue, { partitions, ttlMs, ...options });
+    this.#create = (options) => ensureJobQueue(client, queue, { partitions, ttlMs, ...options }, dedupWindowMs);
     this.#layout = new Layout(queue, this.#session.jobs, (timeoutMs) => this.#create({ timeoutMs }));
     this.#numbered = new Numbered(this.#session, this.#layout);
   }
@@ -50,7 +53,8 @@ export class Sender {
   /** Gives each job its outcome. A named job must be the only one. Throws only if nothing was sent. */
   store(jobs: readonly Outgoing[], timeoutMs: number, signal: AbortSignal | undefined): Promise<unknown> {
     this.#session.checkOpen();
-    return this.#session.enqueues.track(this.#store(jobs, timeoutMs, signal));
+    const stored = this.#keys.add(jobs, timeoutMs, signal, (remainingMs) => this.#store(jobs, remainingMs, signal));
+    return this.#session.enqueues.track(stored);
   }
 
   async cancel(name: string, key: Data | undefined, timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {

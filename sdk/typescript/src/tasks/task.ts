@@ -37,7 +37,10 @@ export interface TaskOptions<Args> {
 /** A schedule that `Tasks.run` declares, for a task without arguments. */
 export type ScheduleOptions = Pick<PutOptions, "cron" | "timeZone" | "everyMs">;
 
-/** A PostgreSQL connection with an open transaction, such as a client of `pg`. The placeholders are `$1`, `$2` and so on. */
+/**
+ * A PostgreSQL connection with an open transaction, such as a client of `pg`.
+ * The placeholders are `$1`, `$2` and so on, each once and in order.
+ */
 export interface Transaction {
   query(text: string, values: (string | null)[]): PromiseLike<unknown>;
 }

@@ -1,6 +1,6 @@
 // The task layer: named functions that run as jobs.
 
-import { checkText } from "../check";
+import { checkInteger, checkText } from "../check";
 import { Client, type QueueOptions } from "../client";
 import { hasCode } from "../errors";
 import { checkJobId, type JobStatus } from "../job-status";
@@ -25,8 +25,10 @@ import { Sender } from "./sender";
 import { Startup } from "./startup";
 import type { DeclaredTask, Job, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
 
-/** `partitions` and `ttlMs` apply if the queue has to be created. */
+/** `partitions`, `ttlMs` and `dedupWindowMs` apply if the queue has to be created. */
 export interface TasksOptions extends QueueOptions {
+  /** How long an idempotency key is remembered, from 2 minutes, the default, to 24 hours. */
+  dedupWindowMs?: number | undefined;
   /** By default a client is created on first use, from `HQUEUE_CONNECT` and the other variables. */
   client?: Client | undefined;
   /** How long an enqueue, a cancel or a status call may take, including its retries, up to 60 s. By default 30 s. */
@@ -41,6 +43,9 @@ export interface TasksOptions extends QueueOptions {
 }
 
 const SUBSCRIBER = "tasks";
+/** The retries of a delayed job need the default window, and a broker allows no more than a day. */
+const MIN_DEDUP_WINDOW_MS = 120_000;
+const MAX_DEDUP_WINDOW_MS = 86_400_000;
 
 /** The tasks of one queue. Defining them needs no broker. */
 export class Tasks {
@@ -60,8 +65,9 @@ export class Tasks {
   constructor(queue: string, options: TasksOptions = {}) {
     this.#queueName = checkText("the name of a queue", queue);
     this.#options = checkOptions("Tasks", options);
+    checkInteger("dedupWindowMs", options.dedupWindowMs ?? MIN_DEDUP_WINDOW_MS, MIN_DEDUP_WINDOW_MS, MAX_DEDUP_WINDOW_MS);
     this.#log = new Log(options.logger);
-    this.#enqueuer = new Enqueuer(queue, () => this.#sender(), options.timeoutMs);
+    this.#enqueuer = new Enqueuer(queue, () => this.#sender(), this.#log, options.timeoutMs);
   }
 
   /** The queue, for `explain` and `lag`. */

@@ -1,0 +1,54 @@
+"""The order, the window and the recording of jobs with an idempotency key."""
+
+import pytest
+from parts import rule
+from service import HOUR, Serve, scripts
+from support import Broker, by_key, key_of
+
+STORED = ["return"]
+DUPLICATE = ["return", "duplicate"]
+REFUSED = ["raise", "INVALID"]
+
+
+@rule("key-order")
+def test_jobs_with_and_without_one_keep_the_order_of_their_key(broker: Broker, serve: Serve) -> None:
+    values = [f"k{n % 2}.{n}" for n in range(40)]
+    jobs = [f"mail {value} key={key_of(value)}" + (f" idempotency={value}" if n % 7 > 3 else "") for n, value in enumerate(values)]
+    assert serve(broker.url, "mail").together(jobs, "in-order") == []
+    assert by_key(scripts(broker)) == by_key(values)
+
+
+@rule("recorded-repeats")
+@pytest.mark.parametrize("is_recorded", [False, True], ids=["broker", "recording"])
+def test_a_repeat_is_a_duplicate_only_with_the_same_content(broker: Broker, serve: Serve, is_recorded: bool) -> None:
+    expected = [
+        ("charge a header=x=1 header=y=2 header=traceparent=1", STORED),
+        ("charge a header=y=2 header=x=1 header=traceparent=2 header=tracestate=2", DUPLICATE),
+        ("ship a header=x=1 header=y=2", REFUSED),
+        ("charge b header=x=1 header=y=2", REFUSED),
+        ("charge a header=x=1 header=y=3", REFUSED),
+        ("charge a header=x=1 header=y=2", DUPLICATE),
+        (f"charge a delay={HOUR}", STORED),
+        (f"charge a delay={HOUR}", DUPLICATE),
+        (f"charge a delay={2 * HOUR}", REFUSED),
+    ]
+    broker.create_queue("q")
+    web = serve(broker.url, "charge", "ship")
+    if is_recorded:
+        web.call("record")
+    assert [(job, web.attempt(f"enqueue {job} idempotency=order-17")[:2]) for job, _ in expected] == expected
+    assert scripts(broker) == ([] if is_recorded else ["a"])
+
+
+@rule("dedup-window")
+def test_the_window_applies_to_a_new_queue(broker: Broker, serve: Serve) -> None:
+    for window in (HOUR, 2 * HOUR):
+        serve(broker.url, "mail", DEDUP_MS=window).enqueue("mail a")
+        assert 'dedup-window = "1h"' in broker.run("definitions", "q").splitlines()
+
+
+@rule("dedup-window")
+@pytest.mark.parametrize("window", [119_000, 25 * HOUR])
+def test_a_window_out_of_range_is_refused(broker: Broker, serve: Serve, window: int) -> None:
+    web = serve(broker.url, "mail", DEDUP_MS=window).finish(status=1)
+    assert web.said("fatal") == [["CLIENT"]]

@@ -1,0 +1,106 @@
+// Keeps the enqueues of one key in the order in which they were called, although those with an idempotency key are sent in another way.
+
+import { noAnswer } from "../net/link";
+import { afterTimeout, now } from "../time";
+import type { Outgoing, Way } from "./outgoing";
+
+/** One enqueue, or one chunk of a bulk call. */
+interface Turn {
+  /** How the jobs of each of its keys are sent. */
+  readonly ways: Map<Line, Way>;
+  /** Called if it had to wait. */
+  start?: () => void;
+}
+
+/** The turns of one key. Those that are being sent all use the same way, which keeps their order. */
+interface Line {
+  readonly key: string;
+  way: Way;
+  sending: number;
+  readonly waiting: Turn[];
+}
+
+export class KeyOrder {
+  readonly #lines = new Map<string, Line>();
+
+  /** Calls `send` when the jobs can overtake no earlier one. If the time or the signal ends the wait, they fail without being sent. */
+  add(
+    jobs: readonly Outgoing[],
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+    send: (remainingMs: number) => Promise<unknown>,
+  ): Promise<unknown> {
+    if (jobs.every((job) => job.orderKey === undefined)) return send(timeoutMs);
+    const turn: Turn = { ways: new Map() };
+    for (const { orderKey, way } of jobs) {
+      if (orderKey !== undefined) turn.ways.set(this.#lineOf(orderKey, way), way);
+    }
+    for (const line of turn.ways.keys()) line.waiting.push(turn);
+    if (admit(turn)) return send(timeoutMs).finally(() => this.#finish(turn));
+
+    const deadline = now() + timeoutMs;
+    return new Promise((resolve) => {
+      const stopWaiting = () => {
+        cancelTimeout();
+        signal?.removeEventListener("abort", leave);
+      };
+      const fail = async () => {
+        for (const job of jobs) job.error = signal?.aborted ? signal.reason : noAnswer();
+      };
+      const leave = () => {
+        stopWaiting();
+        resolve(fail());
+        for (const { waiting } of turn.ways.keys()) waiting.splice(waiting.indexOf(turn), 1);
+        this.#advance(turn);
+      };
+      const cancelTimeout = afterTimeout(timeoutMs, leave);
+      signal?.addEventListener("abort", leave, { once: true });
+      turn.start = () => {
+        stopWaiting();
+        // The turn before it may have left because of the same signal or deadline.
+        const ended = signal?.aborted || now() >= deadline ? fail() : send(deadline - now());
+        resolve(ended.finally(() => this.#finish(turn)));
+      };
+    });
+  }
+
+  #lineOf(key: string, way: Way): Line {
+    const line = this.#lines.get(key) ?? { key, way, sending: 0, waiting: [] };
+    this.#lines.set(key, line);
+    return line;
+  }
+
+  #finish(turn: Turn): void {
+    for (const line of turn.ways.keys()) line.sending -= 1;
+    this.#advance(turn);
+  }
+
+  /** Starts the turns that were waiting for this one, and then those that were waiting for them to start. */
+  #advance(ended: Turn): void {
+    const moved = [ended];
+    for (const turn of moved) {
+      for (const line of turn.ways.keys()) {
+        const [next] = line.waiting;
+        if (next && admit(next)) {
+          next.start?.();
+          moved.push(next);
+        } else if (!next && line.sending === 0) {
+          this.#lines.delete(line.key);
+        }
+      }
+    }
+  }
+}
+
+/** Counts a turn as being sent if all of its lines allow that, and returns whether they do. */
+function admit(turn: Turn): boolean {
+  for (const [line, way] of turn.ways) {
+    if (line.waiting[0] !== turn || (line.sending > 0 && line.way !== way)) return false;
+  }
+  for (const [line, way] of turn.ways) {
+    line.waiting.shift();
+    line.way = way;
+    line.sending += 1;
+  }
+  return true;
+}
