@@ -82,7 +82,7 @@ def crash(*_: object) -> None:
     raise MemoryError
 
 
-@pytest.mark.parametrize("where", ["_request", "_stored", "dispatch"])
+@pytest.mark.parametrize("where", ["_conclude", "_stored", "dispatch"])
 def test_a_producer_task_that_dies_fails_its_messages(queue: Queue, monkeypatch: pytest.MonkeyPatch, where: str) -> None:
     with queue.producer() as producer:
         with monkeypatch.context() as patch:

@@ -8,7 +8,7 @@ import pytest
 from helpers import TIMEOUT, run_python, wait
 from relay import Relay
 
-from hqueue_sdk import Client, ErrorCode
+from hqueue_sdk import Client, Error, ErrorCode
 from hqueue_sdk.tasks import Tasks
 
 pytestmark = pytest.mark.usefixtures("patient")
@@ -43,13 +43,12 @@ def together(*enqueues):
 
 
 def test_threads_share_a_batch_that_one_of_them_sends(relay, queue, monkeypatch):
-    for name in ("_loans.STALE_SECONDS", "_put.CHECK_SECONDS", "tasks._batcher._TURN_SECONDS"):
+    for name in ("_loans.STALE_SECONDS", "_put.CHECK_SECONDS", "tasks._destination._TURN_SECONDS"):
         monkeypatch.setattr(f"hqueue_sdk.{name}", TIMEOUT)
     tasks, note = define(Client(relay.address))
     note.enqueue("first")
-    batches = tasks._sender._batcher._threads
-    wait(lambda: batches._latest is None)
-    monkeypatch.delattr("hqueue_sdk.tasks._shipment.Shipment.start_soon")
+    batches = tasks._sender.destination
+    monkeypatch.delattr("hqueue_sdk._loop.Loop.post")
     relay.stalled = b"held"
     with ThreadPoolExecutor(9) as pool:
         pool.submit(note.enqueue, "held")
@@ -106,16 +105,57 @@ def test_a_cancelled_enqueue_is_not_sent_later(relay, queue):
     assert list(stored(queue).values()) == [1]
 
 
-def test_jobs_without_a_key_pass_over_an_owner_while_its_reply_is_late(relay, queue):
-    def choices():
-        return {destination.choose_partition([destination.owners[0], "another"]) for _ in range(2)}
+def test_a_job_that_is_cancelled_behind_a_call_leaves_its_batch(relay, queue):
+    async def main():
+        held = asyncio.ensure_future(enqueue("held"))
+        await asyncio.to_thread(wait, lambda: relay.held)
+        first, cancelled, last = (asyncio.ensure_future(enqueue(n)) for n in range(3))
+        await asyncio.to_thread(wait, lambda: len(tasks._sender.destination.publisher._callers) == 4)
+        cancelled.cancel()
+        await asyncio.wait([cancelled])
+        relay.resume()
+        return await asyncio.gather(held, first, last)
 
     tasks, note = define(Client(relay.address))
-    destination = tasks._sender.destination
+    enqueue = note.using(key="k").aenqueue
+    relay.stalled = b"held"
+    places = [receipt[:2] for receipt in asyncio.run(main())]
+    assert list(stored(queue).items()) == list(zip(places, ["held", 0, 2], strict=True))
+
+
+def test_a_call_whose_jobs_have_timed_out_does_not_hold_up_its_partition(relay, queue):
+    tasks = Tasks("q", client=Client(relay.address, timeout=3600), retry_for=1)
+    enqueue = tasks.task(name="note")(lambda n: None).using(key="k").aenqueue
+    relay.stalled = b"held"
+    wait(lambda: together(enqueue("held"))[0].maybe_stored)
+    wait(lambda: not isinstance(together(enqueue("next"))[0], Error))
+    assert "next" in stored(queue).values()
+
+
+@pytest.mark.parametrize("where", ["_place", "_stored", "_count_or_create"])
+def test_a_task_of_the_publisher_that_dies_fails_its_jobs(client, queue, monkeypatch, where):
+    _, note = define(client)
+    with monkeypatch.context() as patch:
+        patch.setattr(f"hqueue_sdk.tasks._job_publisher.JobPublisher.{where}", lambda *_: 1 / 0)
+        with pytest.raises(Error, match="ZeroDivisionError") as raised:
+            note.enqueue("first")
+    assert raised.value.maybe_stored == bool(stored(queue))
+    receipt = note.enqueue("second")
+    assert stored(queue)[receipt[:2]] == "second"
+
+
+def test_jobs_without_a_key_pass_over_an_owner_while_its_reply_is_late(relay, queue):
+    def choices():
+        return {routes.choose_partition() for _ in range(2)}
+
+    tasks, note = define(Client(relay.address))
+    routes = tasks._sender.destination._routes
     relay.stalled = b"held"
     with ThreadPoolExecutor() as pool:
         pool.submit(note.enqueue, "held")
-        wait(lambda: relay.held and choices() == {1})
+        wait(lambda: relay.held)
+        routes._names[1] = "another"
+        wait(lambda: choices() == {1})
         relay.resume()
     assert choices() == {0, 1}
 
@@ -131,8 +171,8 @@ gevent.joinall(jobs, raise_error=True)
 
 
 INTERRUPTED = """
-from hqueue_sdk.tasks import _batcher, _entry
-_batcher._TURN_SECONDS = 0.001
+from hqueue_sdk.tasks import _destination, _entry
+_destination._TURN_SECONDS = 0.001
 
 def report(n, receipt):
     print(n, receipt.partition, *receipt.id)
@@ -143,7 +183,7 @@ def handle(*_):
     report(f"handler-{line}", note.enqueue(f"handler-{line}"))
 
 def interrupt(frame, event, argument):
-    if frame.f_code.co_filename.endswith(("_batcher.py", "_shipment.py", "_put.py")):
+    if frame.f_code.co_filename.endswith(("_destination.py", "_entry.py", "_publish_call.py", "_put.py")):
         if event == "line" and next(lines) == line:
             signal.raise_signal(signal.SIGUSR1)
         return interrupt
@@ -154,8 +194,9 @@ for line in itertools.count():
     # This stands for another thread, whose job the interrupted one takes along.
     other = _entry.Entry(note.job(f"other-{line}")._request)
     woken = queue.SimpleQueue()
-    other.wake = lambda woken=woken: woken.put(None)
-    tasks._sender._batcher._threads._waiting.append(other)
+    caller = _entry.Caller([other])
+    caller.wake = lambda woken=woken: woken.put(None)
+    tasks._sender.destination._waiting.append(caller)
     lines = itertools.count()
     try:
         sys.settrace(interrupt)

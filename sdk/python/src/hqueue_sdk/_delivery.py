@@ -4,7 +4,6 @@ import asyncio
 import concurrent.futures
 import copy
 import functools
-import sys
 import time
 from collections.abc import Callable, Generator
 from typing import Any, Protocol
@@ -22,30 +21,38 @@ _BATCH_BYTES = 1 << 20
 class Batch:
     """Encoded messages for one partition. They are sent in one part, unless the broker finds one of them too large."""
 
+    part = slice(0, None)
+    """The messages of the next request. Those before it are finished."""
+    fields = b""
+    """The request's fields after its messages. They make a repeat safe, so they never change once a part has them."""
+    is_numbered = True
+    """Otherwise, it is one message with an idempotency key."""
+    can_share_call = True
+    maybe_stored = False
+    is_done = False
+
     def __init__(self, partition: int) -> None:
         self.partition = partition
         self.messages: list[bytes] = []
-        self.senders: list[object] = []
-        """The thread or task that sent each message."""
+        self.senders: list[Any] = []
+        """The thread or task that sent each message, or its job."""
         self.results: list[_decode.Id | Error] = []
-        """Of the messages before the current part."""
-        self.part_limit = sys.maxsize
         self.size = 0
         self.capacity = _BATCH_BYTES
         """Becomes 0 when the batch takes no further messages."""
         self.created = time.monotonic()
-        self.number = 0
-        """The sequence number of the current part, which never changes once it has one."""
-        self.maybe_stored = False
-        self.is_done = False
         self.wakers: list[Action] = []
         self.callbacks: list[Action] = []
 
-    def part(self) -> list[bytes]:
-        return self.messages[len(self.results) : len(self.results) + self.part_limit]
+    def start_part(self, start: int, limit: int) -> None:
+        self.part = slice(start, start + limit)
+        self.fields = b""
+        self.maybe_stored = False
 
-    def start_part(self, limit: int) -> None:
-        self.part_limit, self.number, self.maybe_stored = limit, 0, False
+    def clear(self) -> None:
+        self.messages.clear()
+        self.senders.clear()
+        self.capacity = 0
 
 
 UNASSIGNED = Batch(-1)

@@ -14,6 +14,7 @@ from ._client import BaseQueue
 from ._delivery import OVERHEAD_BYTES, UNASSIGNED, Batch, Delivery
 from ._errors import ClosedError, Error, TimedOutError
 from ._failures import Failures
+from ._publish_call import Result
 from ._publisher import Publisher
 from ._routes import Routes
 from ._threads import Action, run_logged
@@ -41,7 +42,7 @@ class Pipeline:
         self.changes = Changes()
         self.stall_seconds = retry_for + 2 * brokers.timeout + 3 * len(brokers.addresses) * brokers.connect_timeout + _CALLBACK_SECONDS
         """The deadline of a wait without a timeout. Some message is stored or fails within this time."""
-        self._publisher = Publisher(queue, retry_for, self.routes, self.failures, self._on_done)
+        self._publisher = Publisher(self.routes, retry_for, self._on_result)
         self._watchers: deque[tuple[Delivery, Action, bool]] = deque()
         self._producer = producer
         """Kept alive while it has work, so that closing the client finds it."""
@@ -126,9 +127,16 @@ class Pipeline:
             total += size
         self._collected_bytes += total
 
-    def _on_done(self, batch: Batch) -> None:
-        self._notify(batch, batch.size)
-        self.changes.notify()
+    def _on_result(self, batch: Batch, senders: list[object], result: Result) -> None:
+        if isinstance(result, Error):
+            self.failures.add(senders, result)
+            batch.results += [result] * len(senders)
+        else:
+            batch.results += result.ids
+        if not batch.messages:
+            batch.is_done = True
+            self._notify(batch, batch.size)
+            self.changes.notify()
 
     def _notify(self, batch: Batch, size: int) -> None:
         """Frees `size` bytes of the buffer only after the callbacks, which bounds the number of callbacks that wait."""

@@ -7,11 +7,9 @@ from dataclasses import dataclass
 from .. import _runtime
 from .._errors import Error
 from .._threads import Waiter
-from ._entry import MAX_BYTES, MAX_JOBS, Entry
+from ._entry import MAX_BYTES, MAX_JOBS, Caller, Entry, not_sent
 from ._outlet import Outlet
-from ._request import invented_keys
 from ._sender import Sender
-from ._shipment import Shipment, not_sent
 from ._task import PreparedJob
 
 
@@ -76,14 +74,14 @@ class _Bulk:
     """With `is_blocking`, the coroutines block instead of suspending, so they need no event loop."""
 
     def __init__(self, outlet: Outlet, *, is_blocking: bool) -> None:
+        _runtime.notice_fork()
         self._outlet = outlet
         self._target = outlet.target
         self._is_blocking = is_blocking
-        self._invent_key = invented_keys().__next__
         self._taken = 0
         self._filling = _Chunk(0)
         self._sent = _Chunk(0)
-        self._shipment: Shipment | None = None
+        self._caller: Caller | None = None
         self._done: Waiter | asyncio.Future[None]
         self._failed: list[FailedJob] = []
 
@@ -92,8 +90,8 @@ class _Bulk:
             cause = await self._read(jobs)
             await self._flush()
         finally:
-            for entry in self._sent.entries:
-                entry.is_withdrawn = True
+            if self._caller is not None:
+                self._caller.has_left = True
         if cause is None and not self._failed:
             return self._taken
         failed = sorted(self._failed, key=lambda each: each.index)
@@ -109,7 +107,7 @@ class _Bulk:
         """Returns the exception of the iterable. One that a signal handler raises elsewhere ends the call at once."""
         source = aiter(jobs) if isinstance(jobs, AsyncIterable) else iter(jobs)
         take: Callable[[], PreparedJob] | None = getattr(source, "__next__", None)
-        while not self._failed and not (self._shipment and self._shipment.has_failed):
+        while not self._failed and not (self._caller and self._caller.has_left):
             try:
                 job = take() if take else await anext(source)  # type: ignore[arg-type]
             except (StopIteration, StopAsyncIteration):
@@ -126,7 +124,7 @@ class _Bulk:
                 raise TypeError(f"expected the result of a task's job(), not {type(job).__name__}")
             if job._outlet is not self._outlet:
                 raise ValueError(f"the task {job.task} belongs to another Tasks object")
-            entry = Entry(job._request, self._invent_key) if job._request.can_share_call and isinstance(self._target, Sender) else None
+            entry = Entry(job._request) if job._request.can_share_call and isinstance(self._target, Sender) else None
         except (TypeError, ValueError, OverflowError) as error:
             await self._flush()
             self._failed.append(FailedJob(self._taken, job, error))
@@ -156,12 +154,12 @@ class _Bulk:
 
     async def _advance(self) -> None:
         """Waits for the chunk in flight, and then sends the next one unless a job has failed."""
-        if self._shipment is not None:
+        if self._caller is not None:
             if isinstance(self._done, Waiter):
                 self._done.wait()
             else:
                 await self._done
-            self._shipment = None
+            self._caller = None
         for offset, entry in enumerate(self._sent.entries):
             if entry.outcome is None or isinstance(entry.outcome, Error):
                 self._failed.append(FailedJob(self._sent.start + offset, self._sent.jobs[offset], entry.outcome or not_sent()))
@@ -174,10 +172,9 @@ class _Bulk:
         assert isinstance(self._target, Sender)
         _runtime.check_can_wait()
         self._done = Waiter() if self._is_blocking else asyncio.get_running_loop().create_future()
-        wake = self._done.wake if isinstance(self._done, Waiter) else _runtime.waker(self._done)
-        self._shipment = Shipment(self._target.destination, lambda _: wake(), is_bulk=True)
-        self._shipment.entries = self._sent.entries
-        self._shipment.start_soon()
+        self._caller = Caller(self._sent.entries)
+        self._caller.wake = self._done.wake if isinstance(self._done, Waiter) else _runtime.waker(self._done)
+        self._target.destination.submit(self._caller)
 
 
 def _is_retryable(error: Exception) -> bool:

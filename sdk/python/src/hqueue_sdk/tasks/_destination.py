@@ -1,140 +1,156 @@
-"""What one process knows about the queue to which it sends jobs. Any thread can call the methods that are not async, without a lock."""
+"""Hands jobs from the application's threads to the publisher of their queue, and waits for the results.
+
+One of the blocking callers makes the first try for all of them, which costs less than the way through the I/O thread. The publisher
+handles anything but a prompt success. There is no lock, so a signal handler can enqueue even if it has interrupted an enqueue.
+"""
 
 import asyncio
 import contextlib
+import functools
 import itertools
-import math
-import os
-import time
-from collections import Counter, deque
-from collections.abc import Iterator
+from collections import deque
+from queue import Empty, SimpleQueue
 
-from .. import _create, _encode, _fields
+from .. import _create, _put, _runtime
 from .._brokers import Brokers
-from .._encode import I64
-from .._errors import Error, ErrorCode, NetworkError, has_code
-from .._silence import Patience
+from .._delivery import Batch
+from .._message import Receipt
+from .._publish_call import Numbering
+from .._routes import Routes
+from .._threads import Waiter
+from ._entry import MAX_JOBS, Caller, Entry, wake_callers
+from ._job_publisher import JobCall, JobPublisher
+from ._request import Request
 
 MIN_TIMEOUT_SECONDS = 1
 """A healthy broker needs time to sync a put, even if the application wants no retries."""
-_COUNT_SECONDS = 1
-"""docs/protocol.md allows a partition count to place keys for this long."""
-_AVOID_SECONDS = 5
-"""Few jobs then wait for a dead broker, and one that is back soon gets its share again."""
-_LATE_SECONDS = 0.25
-"""A sync takes less. A job that was sent to a frozen owner cannot move, whereas passing over a healthy one costs nothing."""
-_MAX_CALLS_WHILE_DOWN = 16
-"""A call for a partition that is down waits for seconds. This leaves most of the client's connections to the other partitions."""
-_MAX_NUMBERINGS = 64
-"""A client has no more calls in flight than this."""
+_TURN_SECONDS = 0.05
+"""How long jobs wait for the first try before theirs. A sync takes less, so that one is probably waiting for a partition that is down."""
 
 
-class Numbering:
-    """A producer id with its sequence numbers. It has one user at a time, so a batch that is being retried holds up no other caller."""
-
-    def __init__(self) -> None:
-        self._id = _encode.string(_fields.PUBLISH_REQUEST_PRODUCER_ID, os.urandom(16))
-        self._last: Counter[int] = Counter()
-
-    def next_fields(self, partition: int) -> bytes:
-        self._last[partition] += 1
-        return self._id + _encode.number(_fields.PUBLISH_REQUEST_SEQUENCE_NUMBER, I64, self._last[partition])
-
-
-class Destination:
+class Destination(_runtime.ForkAware):
     def __init__(self, brokers: Brokers, queue: str, spec: _create.Spec, retry_for: float) -> None:
         self.brokers = brokers
-        self.queue = queue
         self.retry_for = retry_for
         self.time_limit = max(retry_for, MIN_TIMEOUT_SECONDS) if retry_for else brokers.timeout
         """After this time, even a try that is in progress is given up."""
-        self.owners: list[str] = []
-        """The address of each partition's owner, which is empty if it has none. The list is replaced, and never changed."""
-        self.numberings: deque[Numbering] = deque(maxlen=_MAX_NUMBERINGS)
-        """Those that are not in use. The last is taken first, because the broker keeps an entry for each one that it sees."""
+        self._queue = queue
         self._spec = spec
-        self._owners_expire = 0.0
-        self._count_expires = 0.0
-        self._avoided_until: dict[int | str, float] = {}
-        """By partition, and by owner."""
-        self._unanswered: dict[object, tuple[str, float]] = {}
-        """The owner of each call for which the I/O thread is waiting, and when that call is late."""
-        self._calls_while_down = asyncio.Semaphore(_MAX_CALLS_WHILE_DOWN)
-        self._turns = itertools.count(int.from_bytes(os.urandom(2), "big"))
+        super().__init__()
 
-    def take_numbering(self) -> Numbering:
-        try:
-            return self.numberings.pop()
-        except IndexError:
-            return Numbering()
-
-    def needs_lookup(self, has_keys: bool) -> bool:
-        now = time.monotonic()
-        return now >= self._owners_expire or (has_keys and now >= self._count_expires)
-
-    async def look_up(self, patience: Patience) -> None:
-        try:
-            self.owners = await self.brokers.owners(self.queue, patience=patience)
-        except Error as error:
-            if not has_code(error, ErrorCode.NOT_FOUND):
-                raise
-            await self.create()
-            self.owners = await self.brokers.owners(self.queue, patience=patience)
-        now = time.monotonic()
-        self._count_expires = now + _COUNT_SECONDS
-        self._owners_expire = math.inf if all(self.owners) else self._count_expires
-        self._avoided_until = {each: until for each, until in self._avoided_until.items() if until > now}
+    def _reset(self) -> None:
+        self._routes = Routes(self.brokers, self._queue, 1, is_pooled=True)
+        self.publisher = JobPublisher(self._routes, self._spec, self.retry_for, self.time_limit)
+        self._waiting: deque[Caller] = deque()
+        self._latest: JobCall | None = None
 
     async def create(self) -> None:
-        await _create.ensure(self.brokers, self.queue, self._spec)
+        await _create.ensure(self.brokers, self._queue, self._spec)
 
-    def choose_partition(self, owners: list[str]) -> int:
-        """Takes the partitions in turn. If all seem to be down, it prefers one that has an owner and has not failed itself."""
-        now = time.monotonic()
-        avoided = self._avoided_until
-        late = {owner for owner, due in self._unanswered.copy().values() if due <= now} if self._unanswered else ()
-        first = next(self._turns)
-        fallback = None
-        for turn in range(first, first + len(owners)):
-            partition = turn % len(owners)
-            if owners[partition] and avoided.get(partition, 0) <= now:
-                if avoided.get(owners[partition], 0) <= now and owners[partition] not in late:
-                    return partition
-                fallback = partition
-            next(self._turns)
-        return first % len(owners) if fallback is None else fallback
+    def submit(self, caller: Caller) -> None:
+        self.publisher.inbox.append(caller)
+        self.publisher.wake()
 
-    @contextlib.contextmanager
-    def waiting_for(self, owner: str) -> Iterator[None]:
-        """Jobs without a key prefer other owners while this call is late."""
-        call = object()
-        self._unanswered[call] = (owner, time.monotonic() + _LATE_SECONDS)
+    def put(self, request: Request) -> Receipt:
+        _runtime.check_can_wait()
+        entry = Entry(request)
+        caller = Caller([entry])
         try:
-            yield
+            if _put.can_borrow():
+                self._lead_or_follow(caller, entry)
+            else:
+                waiter = Waiter()
+                caller.wake = waiter.wake
+                self.submit(caller)
+                waiter.wait()
         finally:
-            del self._unanswered[call]
+            caller.has_left = True
+        return entry.result()
 
-    def permit(self, owner: str) -> contextlib.AbstractAsyncContextManager[None]:
-        """The I/O thread holds this during a call for the owner's partitions."""
-        is_up = owner and self._avoided_until.get(owner, 0) <= time.monotonic()
-        return contextlib.nullcontext() if is_up else self._calls_while_down
+    async def aput(self, request: Request) -> Receipt:
+        _runtime.notice_fork()
+        running = asyncio.get_running_loop()
+        entry = Entry(request)
+        caller = Caller([entry])
+        caller.future = running.create_future()
+        try:
+            self.publisher.inbox.append(caller)
+            # The coroutines that are ready to run can still join.
+            running.call_soon(self.publisher.wake)
+            await caller.future
+        finally:
+            caller.has_left = True
+        return entry.result()
 
-    def note_count(self, partitions: int) -> None:
-        if partitions == len(self.owners):
-            self._count_expires = time.monotonic() + _COUNT_SECONDS
-        elif partitions:
-            self.expire()
+    def _lead_or_follow(self, caller: Caller, entry: Entry) -> None:
+        wakeups: SimpleQueue[None] = SimpleQueue()
+        caller.wake = functools.partial(wakeups.put, None)
+        self._waiting.append(caller)
+        if self._latest is not None:
+            with contextlib.suppress(Empty):
+                wakeups.get(timeout=_TURN_SECONDS)
+        while self._waiting and not caller.has_leader:
+            self._lead(caller)
+        while entry.outcome is None:
+            wakeups.get()
 
-    def avoid(self, partition: int) -> None:
-        """This runs on the I/O thread."""
-        until = time.monotonic() + _AVOID_SECONDS
-        self._avoided_until[partition] = until
-        if partition < len(self.owners):
-            self._avoided_until[self.owners[partition]] = until
-        self.expire()
+    def _lead(self, own: Caller) -> None:
+        try:
+            numbering = self.publisher.numberings.pop()
+        except IndexError:
+            numbering = Numbering()
+        callers: list[Caller] = []
+        call = JobCall(self._queue)
+        try:
+            self._latest = call
+            # No Python code runs during the move, so no job is lost if a signal handler raises. Another thread may take some of them.
+            with contextlib.suppress(IndexError):
+                callers.extend(map(deque.popleft, itertools.repeat(self._waiting, min(len(self._waiting), MAX_JOBS))))
+            for caller in callers:
+                caller.has_leader = True
+            if not callers or (self._fill(call, callers, numbering) and self._try(call)):
+                self.publisher.numberings.append(numbering)
+                wake_callers(callers)
+            else:
+                _runtime.loop().post(functools.partial(self.publisher.adopt, callers, call, numbering))
+        except BaseException:
+            own.has_left = True
+            _runtime.call_soon(functools.partial(self.publisher.adopt, callers, call, numbering, is_interrupted=True))
+            raise
+        finally:
+            if self._latest is call:
+                self._latest = None
+                if self._waiting:
+                    with contextlib.suppress(IndexError):
+                        wake_callers([self._waiting[0]])
 
-    def expire(self) -> None:
-        self._owners_expire = 0
+    def _fill(self, call: JobCall, callers: list[Caller], numbering: Numbering) -> bool:
+        """Returns whether the jobs fit into one call for an owner that is up."""
+        routes = self._routes
+        is_count_old = routes.needs_recount
+        if routes.needs_lookup(needs_count=False):
+            return False
+        anywhere = routes.choose_partition()
+        batches: dict[Entry | int, Batch] = {}
+        for caller in callers:
+            [entry] = caller.entries
+            if caller.has_left or (entry.needs_count and is_count_old):
+                return False
+            partition = anywhere if entry.hash is None else entry.hash % routes.partitions
+            if entry.fields or partition not in batches:
+                batches[entry if entry.fields else partition] = entry.own_batch(partition)
+            else:
+                entry.join(batches[partition])
+        for batch in batches.values():
+            call.add(batch, numbering)
+        has_one_owner = len(batches) == 1 or len({routes.name(batch.partition) for batch in call.batches}) == 1
+        return call.room >= 0 and has_one_owner and routes.seems_up(partition)
 
-    def timed_out(self) -> Error:
-        return NetworkError(f"{self.brokers.preferred}: no reply within {self.time_limit:g} s")
+    def _try(self, call: JobCall) -> bool:
+        if (results := call.send_here(self.brokers)) is None:
+            return False
+        for batch, result in zip(call.batches, results, strict=True):
+            self._routes.note_count(result.partitions)
+            for index, entry in enumerate(batch.senders):
+                entry.finish(result, index)
+        return True

@@ -3,14 +3,17 @@
 import asyncio
 import contextlib
 import hashlib
-from collections.abc import Callable, Iterable
+import time
+from collections.abc import Iterable, Sequence
 
 from .. import _encode, _fields, _put
+from .._delivery import Batch
 from .._encode import BOOL, I64, STOP, length
 from .._errors import Error
 from .._message import Receipt, key_hash, to_bytes
+from .._publish_call import Result, partition_field
 from .._threads import Action
-from ._request import NO_KEY, Request, invent_key
+from ._request import NO_KEY, Request, draw_key, invent_key
 
 MAX_JOBS = 1000
 MAX_BYTES = 1 << 20
@@ -32,19 +35,18 @@ class Entry:
     is_delayed = False
     is_idempotent = False
     """Whether the caller has given an idempotency key."""
-    batch_limit = MAX_JOBS
-    """The most jobs in a batch that starts with this one."""
+    needs_count = False
+    """Whether the client places it by its key."""
     is_rechecked = False
     """Whether the queue was looked up again because the job was refused."""
-    is_taken = False
-    is_withdrawn = False
-    """Whether the caller has stopped waiting."""
+    caller: "Caller"
+    batch: Batch | None = None
     last_error: Error | None = None
-    outcome: Receipt | Error | None = None
-    wake: Action | None = None
-    future: asyncio.Future[None] | None = None
+    outcome: Result | None = None
+    index = 0
+    """Its position in the outcome's ids."""
 
-    def __init__(self, request: Request, invent_key: Callable[[], str] = invent_key) -> None:
+    def __init__(self, request: Request) -> None:
         key = to_bytes(request.key) if request.key else b""
         value = request.value
         due = b"" if request.delay is None and request.deliver_at is None else _due_fields(request)
@@ -55,31 +57,82 @@ class Entry:
             self.is_idempotent = True
             self.fields = _own_fields(key, unique) + due
         elif due:
-            unique = invent_key().encode()
+            unique = draw_key().encode()
             self.fields = _own_fields(key or unique, unique) + due
         if self.fields:
             self.is_delayed = bool(due)
             tail = _encode.message_tail(None, request.headers)[0] if request.headers else STOP
             hashed: int | None = key_hash(key)
         elif request.headers:
-            tail, hashed = _encode.message_tail(key or invent_key(), request.headers)
+            tail, hashed = _encode.message_tail(key or draw_key(), request.headers)
         elif key:
             tail, hashed = _encode.key_tail(key)
         else:
-            tail = _BEFORE_INVENTED_KEY + invent_key().encode() + STOP
+            tail = _BEFORE_INVENTED_KEY + draw_key().encode() + STOP
             hashed = None
         if key and (self.is_idempotent or not key.startswith(_NO_KEY)):
             self.hash = hashed
+            self.needs_count = not self.fields
         self.message = b"".join((_encode.message_head(request.task), length(len(value)), value, tail))
         self.size = len(self.message) + len(self.fields)
         if self.size > _MAX_JOB_BYTES:
             raise ValueError(f"a job of {self.size} bytes exceeds the limit of {_MAX_JOB_BYTES}")
 
+    def join(self, batch: Batch) -> None:
+        batch.messages.append(self.message)
+        batch.senders.append(self)
+        batch.size += self.size
+        self.batch = batch
+
+    def own_batch(self, partition: int) -> Batch:
+        batch = Batch(partition)
+        self.join(batch)
+        if self.fields:
+            batch.is_numbered = False
+            # The broker recognizes a repeated idempotency key after partitions were added only if it places the key itself.
+            batch.fields = self.fields + partition_field(partition) if self.hash is None else self.fields
+        return batch
+
+    def finish(self, outcome: Result, index: int) -> None:
+        """Also ends the reference cycles, so that the job is freed without the garbage collector."""
+        self.index = index
+        self.outcome = outcome
+        self.batch = None
+        self.caller.unfinished -= 1
+        if not self.caller.unfinished:
+            self.caller.entries = ()
+
     def result(self) -> Receipt:
-        assert self.outcome is not None
-        if isinstance(self.outcome, Error):
-            raise self.outcome
-        return self.outcome
+        outcome = self.outcome
+        assert outcome is not None
+        if isinstance(outcome, Error):
+            raise outcome
+        stored = outcome.ids[self.index].public() if outcome.ids else None
+        return Receipt(outcome.partition, stored, outcome.duplicate and self.is_idempotent, outcome.handle)
+
+
+class Caller:
+    """Waits for one job, or for a chunk of `enqueue_many`, until each has an outcome."""
+
+    has_left = False
+    """Whether its unsent jobs are withdrawn, because it has stopped waiting or one of its jobs has failed."""
+    has_leader = False
+    """Whether an application's thread has taken its job for a first try."""
+    wake: Action | None = None
+    future: asyncio.Future[None] | None = None
+
+    def __init__(self, entries: Sequence[Entry]) -> None:
+        self.entries = entries
+        self.unfinished = len(entries)
+        self.started = time.monotonic()
+        for entry in entries:
+            entry.caller = self
+
+
+def not_sent() -> Error:
+    error = Error("the job was given up, because another one has failed")
+    error.retryable = True
+    return error
 
 
 def _due_fields(request: Request) -> bytes:
@@ -93,14 +146,14 @@ def _own_fields(key: bytes, idempotency_key: bytes) -> bytes:
     return _encode.string(_fields.PUBLISH_REQUEST_KEY, key) + unique + _ORDERED_BY_KEY
 
 
-def wake_callers(entries: Iterable[Entry]) -> None:
+def wake_callers(callers: Iterable[Caller]) -> None:
     """Wakes each event loop only once, because that takes a system call."""
     futures: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
-    for entry in entries:
-        if entry.wake is not None:
-            entry.wake()
-        elif entry.future is not None:
-            futures.setdefault(entry.future.get_loop(), []).append(entry.future)
+    for caller in callers:
+        if caller.wake is not None:
+            caller.wake()
+        elif caller.future is not None:
+            futures.setdefault(caller.future.get_loop(), []).append(caller.future)
     for loop, waiting in futures.items():
         # The application may have closed its loop.
         with contextlib.suppress(RuntimeError):

@@ -51,7 +51,7 @@ class _Tries:
         tries = asyncio.ensure_future(self._repeat(method, returns, arguments))
         try:
             if not await within(self._destination.time_limit, tries):
-                raise self._last_error or self._destination.timed_out()
+                raise self._last_error or self._destination.publisher.timed_out()
         except Error as error:
             error.maybe_stored = self._maybe_stored or self._progress.maybe_stored
             raise

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from .. import _named, _put
+from .. import _named, _put, _runtime
 from .._message import Data, to_bytes
 from .._named import IfPending, Naming
 
@@ -36,11 +36,20 @@ def invent_key() -> str:
     return NO_KEY + os.urandom(16).hex()
 
 
-def invented_keys() -> Iterator[str]:
-    """Draws a page of random bytes at a time, because each draw is a system call that hands the GIL to the I/O thread."""
-    while True:
-        for digits in os.urandom(4096).hex(" ", 16).split():
-            yield NO_KEY + digits
+class _Keys(_runtime.ForkAware):
+    """Draws a page of random bytes at a time, because each draw is a system call that hands the GIL to another thread."""
+
+    def _reset(self) -> None:
+        self._drawn: Iterator[str] = iter(())
+
+    def draw(self) -> str:
+        """A faster `invent_key`. The caller has to call `notice_fork` first."""
+        while (digits := next(self._drawn, None)) is None:
+            self._drawn = iter(os.urandom(4096).hex(" ", 16).split())
+        return NO_KEY + digits
+
+
+draw_key = _Keys().draw
 
 
 @dataclass(kw_only=True)

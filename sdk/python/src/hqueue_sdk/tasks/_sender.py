@@ -1,6 +1,5 @@
 """Puts, cancels and looks up the jobs of one queue, and retries while the broker restarts."""
 
-import functools
 import weakref
 from collections.abc import Callable
 from datetime import timedelta
@@ -11,11 +10,9 @@ from .._blocking import Client, Queue
 from .._errors import Error, ErrorCode, has_code
 from .._job_status import JobStatus
 from .._message import Data, Receipt
-from .._runtime import Job, block_on, notice_fork, wait_on
+from .._runtime import Job, block_on, wait_on
 from . import _named_calls, _outbox
-from ._batcher import Batcher
 from ._destination import MIN_TIMEOUT_SECONDS, Destination
-from ._entry import Entry
 from ._request import Request
 
 T = TypeVar("T")
@@ -29,7 +26,7 @@ _MAX_RETRY_SECONDS = 60
 _TRY_SECONDS = 30
 """The client's default timeout, for which one try can wait for a broker."""
 
-_batchers: weakref.WeakKeyDictionary[Client, dict[tuple[_create.Spec, float], Batcher]] = weakref.WeakKeyDictionary()
+_destinations: weakref.WeakKeyDictionary[Client, dict[tuple[_create.Spec, float], Destination]] = weakref.WeakKeyDictionary()
 """Senders with the same client and settings share their batches and producer ids, even if each lives for only one enqueue."""
 
 
@@ -46,7 +43,7 @@ class Sender:
             raise ValueError(f"retry_for must be 0 to {_MAX_RETRY_SECONDS} seconds")
         self.name = name
         self._clients = [] if client is None else [client]
-        self._batcher: Batcher | None = None
+        self._destination: Destination | None = None
         self._partitions = partitions
         self._ttl = ttl
         self._retry_for = retry_for
@@ -60,8 +57,11 @@ class Sender:
 
     @property
     def destination(self) -> Destination:
-        notice_fork()
-        return self._find_batcher().destination
+        if self._destination is None:
+            settings = (_create.specify(self.name, self._partitions, self._ttl, for_jobs=True), self._retry_for)
+            known = _destinations.setdefault(self.client, {})
+            self._destination = known.get(settings) or known.setdefault(settings, Destination(self.client._brokers, self.name, *settings))
+        return self._destination
 
     @property
     def queue(self) -> Queue:
@@ -86,14 +86,14 @@ class Sender:
             return _outbox.put(self.name, request)
         if request.has_naming:
             return block_on(self._put_named(request))
-        return self._find_batcher().put(Entry(request))
+        return self.destination.put(request)
 
     async def aput(self, request: Request) -> Receipt:
         if request.transaction is not None:
             return await _outbox.aput(self.name, request)
         if request.has_naming:
             return await wait_on(self._put_named(request))
-        return await self._find_batcher().aput(Entry(request))
+        return await self.destination.aput(request)
 
     def put_once(self, request: Request) -> Receipt:
         """Puts a named job like `Queue.put`, which does not create a missing queue."""
@@ -120,12 +120,3 @@ class Sender:
 
     def _cancel(self, name: str, key: Data | None) -> Job[bool]:
         return _named_calls.cancel(self.destination, _cancel.encode_named(self.name, name, key or name))
-
-    def _find_batcher(self) -> Batcher:
-        if self._batcher is None:
-            spec = _create.specify(self.name, self._partitions, self._ttl, for_jobs=True)
-            settings = (spec, self._retry_for)
-            known = _batchers.setdefault(self.client, {})
-            new_destination = functools.partial(Destination, self.client._brokers, self.name, *settings)
-            self._batcher = known.get(settings) or known.setdefault(settings, Batcher(new_destination))
-        return self._batcher
