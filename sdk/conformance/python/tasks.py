@@ -1,22 +1,27 @@
 """The adapter's `tasks` command."""
 
+import asyncio
+import contextlib
 import logging
 import os
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import hqueue_sdk
 from events import code, follow, say, status_text
-from hqueue_sdk.tasks import EnqueueManyError, PreparedJob, Task, Tasks, current_message
+from hqueue_sdk.tasks import EnqueueManyError, Task, Tasks, current_message
 
 DURATIONS = ("retry-min", "retry-max", "timeout", "expires", "every", "delay")
 
 
 class FakeConnection:
+    def __init__(self, *, autocommit: bool) -> None:
+        self.autocommit = autocommit
+
     def cursor(self) -> "FakeConnection":
         return self
 
@@ -30,9 +35,19 @@ class FakeConnection:
         pass
 
 
+CONNECTIONS = {"fake": FakeConnection(autocommit=False), "autocommit": FakeConnection(autocommit=True)}
+
+
 def describe(error: Exception) -> list[object]:
     is_uncertain = isinstance(error, hqueue_sdk.Error) and error.maybe_stored
     return [code(error), "maybe"] if is_uncertain else [code(error)]
+
+
+def report_failures(outcomes: Sequence[object]) -> None:
+    for index, outcome in enumerate(outcomes):
+        if isinstance(outcome, Exception):
+            print(outcome, file=sys.stderr)
+            say("failed", index, *describe(outcome))
 
 
 def read_jobs(file: str) -> list[list[str]]:
@@ -50,7 +65,7 @@ def keywords(words: Sequence[str]) -> dict[str, Any]:
         elif name == "idempotency":
             found["idempotency_key"] = text
         elif name == "transaction":
-            found[keyword] = FakeConnection()
+            found[keyword] = CONNECTIONS[text]
         elif name in ("attempts", "slots"):
             found[keyword] = int(text)
         elif name in DURATIONS:
@@ -72,7 +87,10 @@ def handle_untyped(number: object) -> None:
 
 class Service:
     def __init__(self, queue: str, declarations: Sequence[str]) -> None:
-        self._tasks = Tasks(queue, retry_for=int(os.environ["RETRY_MS"]) / 1000) if "RETRY_MS" in os.environ else Tasks(queue)
+        variables = {"retry_for": "RETRY_MS", "dedup_window": "DEDUP_MS"}
+        settings: dict[str, Any] = {name: int(os.environ[variable]) / 1000 for name, variable in variables.items() if variable in os.environ}
+        self._tasks = Tasks(queue, **settings)
+        self._recordings = contextlib.ExitStack()
         self._worker: threading.Thread | None = None
         self._declared: dict[str, Task[..., None]] = {}
         for declaration in declarations:
@@ -95,18 +113,22 @@ class Service:
         jobs = read_jobs(file)
         with ThreadPoolExecutor(len(jobs)) as pool:
             results = [pool.submit(self.enqueue, *words) for words in jobs]
-        for index, result in enumerate(results):
-            if isinstance(error := result.exception(), Exception):
-                print(error, file=sys.stderr)
-                say("failed", index, *describe(error))
+        report_failures([result.exception() for result in results])
+
+    def in_order(self, file: str) -> None:
+        async def enqueue_all() -> Sequence[object]:
+            calls = [self._declared[task].using(**keywords(words)).aenqueue(value) for task, value, *words in read_jobs(file)]
+            return await asyncio.gather(*calls, return_exceptions=True)
+
+        report_failures(asyncio.run(enqueue_all()))
+
+    def record(self) -> None:
+        self._recordings.enter_context(self._tasks.recording())
 
     def many(self, file: str) -> str:
-        def jobs() -> Iterator[PreparedJob]:
-            for task, value, *words in read_jobs(file):
-                yield self._declared[task].using(**keywords(words)).job(value)
-
+        jobs = [self._declared[task].using(**keywords(words)).job(value) for task, value, *words in read_jobs(file)]
         try:
-            return str(self._tasks.enqueue_many(jobs()))
+            return str(self._tasks.enqueue_many(jobs))
         except EnqueueManyError as error:
             say("taken", error.taken)
             for each in error.failed:

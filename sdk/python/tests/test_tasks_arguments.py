@@ -13,11 +13,17 @@ import pytest
 
 from hqueue_sdk import Reject
 from hqueue_sdk.tasks import Tasks
-from hqueue_sdk.tasks._arguments import HEADER, Arguments
+from hqueue_sdk.tasks._arguments import HEADER, PATHS_HEADER, Arguments
 
 ID = UUID(int=7)
 NOON = datetime(2030, 1, 2, 12, 0, 0, 123456, timezone.utc)
 VALUES = [2**70, 0.1, "Zoë", str(ID), ID, NOON, NOON.date(), time(1, 2), Decimal("0.10"), [ID, None], {"b": [NOON], "a": 1}]
+MIXED = [
+    {"id": ID, "name": "ann", "text": str(ID)},
+    [ID, NOON, "text", None, [], {}],
+    [{"id": ID, "paid": NOON}, {"id": ID, "paid": None}],
+    {"0": {"*": [[Decimal(1), "EUR"], [Decimal(2), "USD"]]}, "": time(1, 2)},
+]
 
 
 def ship(order, express=False):
@@ -38,10 +44,10 @@ REPLACES = wrapping(ship, lambda order_id, *args, **kwargs: ship({"id": order_id
 REMOVES = wrapping(ship, lambda *args, tenant, **kwargs: (tenant, ship(*args, **kwargs)))
 
 
-@pytest.mark.parametrize("value", VALUES, ids=repr)
+@pytest.mark.parametrize("value", VALUES + MIXED, ids=repr)
 def test_a_value_arrives_unchanged_in_every_kind_of_parameter(value):
     task = Tasks("q").task(lambda a, /, b, *rest, c, **others: (a, b, rest, c, others))
-    for rest in ([], [value, value], ["text", value]):
+    for rest in ([], [value, value], ["text", value], [ID, value]):
         assert repr(task.call(value, value, *rest, c=value, d=value)) == repr(task(value, value, *rest, c=value, d=value))
 
 
@@ -49,11 +55,9 @@ def test_a_unit_test_sees_what_the_worker_sees():
     tasks = Tasks("q")
     task = tasks.task(ship)
     assert task.call((1, 2)) == ([1, 2], False)
-    with pytest.raises(TypeError, match="cannot mix UUID and str"):
-        task.call({"id": ID, "name": "a"})
     with tasks.recording() as enqueued:
-        task.enqueue(ID)
-    assert (enqueued[0].arguments, enqueued[0].headers) == ({"order": ID}, None)
+        task.enqueue(ID, MIXED[0])
+    assert (enqueued[0].arguments, enqueued[0].headers) == ({"order": ID, "express": MIXED[0]}, None)
 
 
 @pytest.mark.parametrize(
@@ -116,11 +120,12 @@ def test_deferred_annotations_may_name_what_is_not_imported():
 def test_sorted_arguments_do_not_depend_on_the_order_of_a_dict():
     encode = functools.partial(Arguments("t", lambda **others: None).encode, [], is_sorted=True)
     assert encode({"a": ID, "b": {"x": ID, "y": 2}}) == encode({"b": {"y": 2, "x": ID}, "a": ID})
+    assert encode({"a": {"x": ID, "y": NOON}}) == encode({"a": {"y": NOON, "x": ID}})
 
 
 def test_the_header_of_another_job_is_not_passed_on():
     arguments = Arguments("t", ship)
-    _, headers = arguments.encode([ID], {}, {"trace": "1"})
+    _, headers = arguments.encode([ID, MIXED[0]], {}, {"trace": "1"})
     assert arguments.encode([1], {}, headers) == (b'{"order":1}', {"trace": "1"})
 
 
@@ -134,3 +139,14 @@ def test_a_value_that_would_change_is_rejected(value):
 def test_an_invalid_header_is_rejected(header):
     with pytest.raises(Reject, match=HEADER):
         Arguments("t", ship).decode(b'{"order":"a"}', {HEADER: header})
+
+
+def test_only_mixed_arguments_are_in_the_header_of_paths():
+    _, headers = Arguments("t", ship).encode([[MIXED[0]] * 1000, {"id": ID}], {})
+    assert headers == {HEADER: '{"types":[["express","UUID"]]}', PATHS_HEADER: '{"order":[{"id":"UUID"}]}'}
+
+
+@pytest.mark.parametrize("paths", ["", "[]", "1", '"UUID"', '["UUID"]', '["Decimal"]', '["set"]', '{"1":"UUID"}', '{"id":"UUID"}'])
+def test_invalid_paths_are_rejected(paths):
+    with pytest.raises(Reject, match=PATHS_HEADER):
+        Arguments("t", ship).decode(b'{"order":["a"]}', {PATHS_HEADER: f'{{"order":{paths}}}'})

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from . import _decode, _dialer, _encode, _fields, _runtime
 from ._channels import Channels
-from ._connection import Connection
+from ._connection import PROBE_SECONDS, Connection
 from ._credentials import Credentials
 from ._errors import (
     BrokerError,
@@ -341,6 +341,16 @@ class Brokers(_runtime.ForkAware):
     async def owners(self, queue: str, may_share: bool = False, patience: Patience | None = None) -> list[str]:
         """Returns the owner of each partition, or an empty string if it has none. Use `locate` for addresses to dial."""
         named = _encode.string(_fields.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue)
+        if not may_share and (connection := self._take_idle(Target(self.preferred))):
+            try:
+                if connection.is_stale:
+                    # This call is safe to repeat, so it takes the place of the ping. The one below deals with any error.
+                    return list(await connection.call("getQueueLocations", _decode.list_of(_decode.TEXT), [named], PROBE_SECONDS))
+            except Error:
+                if not connection.is_open:
+                    self._close_idle(connection.target)
+            finally:
+                self.release(connection)
         return list(await self.call("getQueueLocations", _decode.list_of(_decode.TEXT), named, may_share=may_share, patience=patience))
 
     async def locate(self, queue: str, may_share: bool = False) -> tuple[Identity, list[str]]:

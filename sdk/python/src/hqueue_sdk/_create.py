@@ -18,7 +18,7 @@ class Spec(NamedTuple):
     """Creates the queue from the command line."""
 
 
-def specify(name: str, partitions: int, ttl: float | timedelta, *, for_jobs: bool = False) -> Spec:
+def specify(name: str, partitions: int, ttl: float | timedelta, *, for_jobs: bool = False, dedup_ms: int | None = None) -> Spec:
     """The broker reports a queue for jobs while it has no subscriber."""
     seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
     if not (isinstance(seconds, int | float) and 1 <= seconds < math.inf):
@@ -31,9 +31,11 @@ def specify(name: str, partitions: int, ttl: float | timedelta, *, for_jobs: boo
         _encode.number(_fields.QUEUE_SPEC_PARTITIONS, I32, partitions),
         _encode.number(_fields.QUEUE_SPEC_TTL_SECONDS, I64, round(seconds)),
         _encode.options(_fields.QUEUE_SPEC_CONFIGURATION, {}),
+        _encode.number(_fields.QUEUE_SPEC_DEDUP_WINDOW_MS, I64, dedup_ms),
         _encode.string(_fields.QUEUE_SPEC_PURPOSE, "jobs" if for_jobs else ""),
     )
-    return Spec(argument, f"hqueue create {name} --partitions {partitions} --ttl {round(seconds)}")
+    window = "" if dedup_ms is None else f" --dedup-window {math.ceil(dedup_ms / 1000)}s"
+    return Spec(argument, f"hqueue create {name} --partitions {partitions} --ttl {round(seconds)}{window}")
 
 
 async def ensure(brokers: Brokers, name: str, spec: Spec) -> None:

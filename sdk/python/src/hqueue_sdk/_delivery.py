@@ -22,13 +22,16 @@ class Batch:
     """Encoded messages for one partition. They are sent in one part, unless the broker finds one of them too large."""
 
     part = slice(0, None)
-    """The messages of the next request. Those before it are finished."""
+    """The messages that share a sequence number. Those before it are finished."""
     fields = b""
     """The request's fields after its messages. They make a repeat safe, so they never change once a part has them."""
     is_numbered = True
     """Otherwise, it is one message with an idempotency key."""
     can_share_call = True
     maybe_stored = False
+    is_probing = False
+    """Whether only the part's first message is sent, to learn whether an earlier try of the part was stored."""
+    is_probe_uncertain = False
     is_done = False
 
     def __init__(self, partition: int) -> None:
@@ -44,10 +47,17 @@ class Batch:
         self.wakers: list[Action] = []
         self.callbacks: list[Action] = []
 
+    @property
+    def sent(self) -> slice:
+        """The messages of the next request."""
+        return slice(self.part.start, self.part.start + 1) if self.is_probing else self.part
+
     def start_part(self, start: int, limit: int) -> None:
         self.part = slice(start, start + limit)
         self.fields = b""
         self.maybe_stored = False
+        self.is_probing = False
+        self.is_probe_uncertain = False
 
     def clear(self) -> None:
         self.messages.clear()

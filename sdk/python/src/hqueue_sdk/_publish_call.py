@@ -109,7 +109,7 @@ class Call(Progress):
         """Returns pieces, so that the messages are copied only once, into the frame."""
         pieces = [_arguments_head(self._queue, len(self.batches), self.is_single)]
         for batch in self.batches:
-            messages = batch.messages[batch.part]
+            messages = batch.messages[batch.sent]
             pieces.append(_encode.sequence_head(_fields.PUBLISH_REQUEST_MESSAGES, STRUCT, len(messages)))
             pieces += messages
             pieces += (batch.fields, STOP)
@@ -120,6 +120,6 @@ class Call(Progress):
         if len(results) != len(self.batches):
             return [BrokerError(f"the broker answered {len(results)} of {len(self.batches)} requests")] * len(self.batches)
         for index, batch in enumerate(self.batches):
-            if batch.is_numbered and not isinstance(results[index], Error) and len(results[index].ids) != len(batch.messages[batch.part]):
+            if batch.is_numbered and not isinstance(results[index], Error) and len(results[index].ids) != len(batch.messages[batch.sent]):
                 results[index] = BrokerError("the broker did not return one id for each message")
         return results

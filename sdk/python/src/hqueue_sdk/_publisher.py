@@ -178,18 +178,21 @@ class Publisher:
         self._routes.note_stored(result)
         if lane.is_failing:
             lane.forget_failures()
-        senders = batch.senders[batch.part]
+        senders = batch.senders[batch.sent]
         self._advance(lane, batch, senders, result, 2 * len(senders))
 
     def _refused(self, call: Call, lane: Lane, batch: Batch, error: Error) -> bool:
         """Fails or splits the batch, or returns True to repeat it."""
         batch.maybe_stored |= error.maybe_stored
+        batch.is_probe_uncertain |= batch.is_probing and error.maybe_stored
         if self._routes.should_retry(call.target, error):
             lane.is_failing = True
             error.retryable = True
             self._routes.note_down(batch.partition)
             return True
-        if batch.maybe_stored or not has_code(error, ErrorCode.NO_SPACE, *self._refusals_of_one):
+        if batch.maybe_stored and has_code(error, ErrorCode.TOO_LARGE):
+            self._probe(lane, batch, error)
+        elif batch.maybe_stored or not has_code(error, ErrorCode.NO_SPACE, *self._refusals_of_one):
             self._fail(lane, batch, error)
         elif (count := len(batch.messages[batch.part])) > 1:
             # Only the broker knows its limits. Halving finds a part that fits, or the message that exceeds them.
@@ -197,6 +200,21 @@ class Publisher:
         else:
             self._fail(lane, batch, error, 1 if has_code(error, *self._refusals_of_one) else None)
         return False
+
+    def _probe(self, lane: Lane, batch: Batch, error: Error) -> None:
+        """Handles a part that is too large, but that a broker with a higher limit may have stored. Halving it could store it twice.
+
+        Its first message is sent alone with the same number. A broker refuses a known number with another count, so a success proves
+        that the rest is not stored.
+        """
+        senders = batch.senders[batch.part]
+        if len(senders) == 1 or batch.is_probe_uncertain:
+            self._fail(lane, batch, error, len(senders))
+        elif batch.is_probing:
+            batch.part = slice(batch.part.start + 1, batch.part.stop)
+            self._on_result(batch, senders[:1], copy_error(error, maybe_stored=True))
+        else:
+            batch.is_probing = True
 
     async def _retry(self, call: Call, lane: Lane, error: Error) -> None:
         await self._prepare_retry(call, lane, error)

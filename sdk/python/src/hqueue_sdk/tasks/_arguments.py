@@ -5,6 +5,10 @@ What that object cannot say is in a header, which most jobs do not need: `{"posi
 - `positional` is how many of the named arguments were passed by position. A decorator can tell the difference, so only a decorated
   function's jobs have it.
 - `types` lists the arguments whose strings stand for another type, each by its name or by its index in `*args`.
+
+An argument that mixes such types, or one of them with strings, is in a second header, because a worker of 0.1.4 rejects paths in the first:
+`{"user": {"id": "UUID"}, "lines": [{"price": "Decimal"}], "pair": {"1": "date"}}`. An object there selects keys or indexes, and a list
+applies its only item to every index.
 """
 
 import contextlib
@@ -25,6 +29,7 @@ Headers = Mapping[str, Data] | None
 Call = tuple[list[Any], dict[str, Any]]
 
 HEADER = "python-arguments"
+PATHS_HEADER = "python-argument-paths"
 _REST = "*"
 """Holds the list for a `*args` parameter. No parameter can have this name."""
 _POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
@@ -96,15 +101,21 @@ class Arguments:
             for name in keywords:
                 named[name] = kwargs[name]
             notes: dict[str, object] = {"positional": len(names)} if keeps_positions else {}
-            if not _values.SCALARS.issuperset(map(type, named.values())) and (types := _types(named)):
-                notes["types"] = types
+            own: dict[str, Data] = {}
+            if not _values.SCALARS.issuperset(map(type, named.values())):
+                types = _types(named)
+                if uniform := [(place, type_name) for place, type_name in types if type_name != _values.MIXED]:
+                    notes["types"] = uniform
+                if mixed := {place: named[str(place)] for place, type_name in types if type_name == _values.MIXED}:
+                    own[PATHS_HEADER] = _to_json(_values.paths_of(mixed))
             value = (_to_sorted_json if is_sorted else _to_json)(named).encode()
         except (TypeError, ValueError, RecursionError) as error:
             raise TypeError(f"invalid arguments for task {self._task}: {error}") from None
         if notes:
-            return value, {**(headers or {}), HEADER: _to_json(notes)}
+            own[HEADER] = _to_json(notes)
         # A task may pass its own message's headers on.
-        return value, headers and _without_notes(headers)
+        headers = headers and _without_notes(headers)
+        return value, {**(headers or {}), **own} if own else headers
 
     def decode(self, value: bytes, headers: Headers) -> Call:
         """Returns the arguments to call with. Raises Reject if the value is neither empty nor a JSON object."""
@@ -193,14 +204,16 @@ def recorded(value: bytes, headers: Headers) -> tuple[dict[str, Any], Headers]:
 
 
 def _without_notes(headers: Mapping[str, Data]) -> Headers:
-    if HEADER not in headers:
+    if HEADER not in headers and PATHS_HEADER not in headers:
         return headers
-    return {name: value for name, value in headers.items() if name != HEADER} or None
+    return {name: value for name, value in headers.items() if name not in (HEADER, PATHS_HEADER)} or None
 
 
 def _types(named: dict[str, Any]) -> list[tuple[str | int, str | None]]:
     types: list[tuple[str | int, str | None]] = [(name, _values.type_of(named[name])) for name in sorted(named) if name != _REST]
     rest = [_values.type_of(each) for each in named.get(_REST, ())]
+    if _values.MIXED in rest:
+        rest = [_values.MIXED]
     # One entry keeps the header small, however many values of one type there are.
     types += [(_REST, rest[0])] if len(set(rest)) == 1 else enumerate(rest)
     return [(place, type_name) for place, type_name in types if type_name]
@@ -216,6 +229,11 @@ def _read(value: bytes, headers: Headers) -> tuple[dict[str, Any], int | None]:
         raise Reject("the value is not a JSON object")
     if _REST in named and not isinstance(named[_REST], list):
         raise Reject(f"the argument {_REST!r} is not a list")
+    if headers and PATHS_HEADER in headers:
+        try:
+            _values.restore_paths(named, json.loads(headers[PATHS_HEADER]))
+        except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
+            raise Reject(f"the header {PATHS_HEADER} does not fit the value: {error!r}") from None
     if not headers or HEADER not in headers:
         return named, None
     try:

@@ -7,8 +7,10 @@ from dataclasses import dataclass
 from .. import _runtime
 from .._errors import Error
 from .._threads import Waiter
+from . import _outbox
 from ._entry import MAX_BYTES, MAX_JOBS, Caller, Entry, not_sent
 from ._outlet import Outlet
+from ._request import Request
 from ._sender import Sender
 from ._task import PreparedJob
 
@@ -42,42 +44,52 @@ class _Chunk:
         self.start = start
         self.jobs: list[PreparedJob] = []
         self.entries: list[Entry] = []
+        self.rows: list[_outbox.Row] = []
+        """The jobs of a transaction have these instead of entries."""
         self._size = 0
         self._is_idempotent: dict[int, bool] = {}
-        """By the hash of a key. The broker keeps no order between a numbered batch and an idempotent request."""
+        """By the hash of a key. Each change of kind takes a round trip, and too many of those would use up the chunk's retry time."""
 
-    def offer(self, job: PreparedJob, entry: Entry) -> bool:
-        if self.jobs and (len(self.jobs) == MAX_JOBS or self._size + entry.size > MAX_BYTES):
+    def offer(self, job: PreparedJob, encoded: Entry | _outbox.Row) -> bool:
+        size = encoded.size if isinstance(encoded, Entry) else sum(map(len, encoded[:-1]))
+        is_full = len(self.jobs) == MAX_JOBS or self._size + size > MAX_BYTES
+        if self.jobs and (is_full or job._request.transaction is not self.jobs[0]._request.transaction):
             return False
-        key = None if entry.is_delayed else entry.hash
-        if key is not None and self._is_idempotent.setdefault(key, entry.is_idempotent) != entry.is_idempotent:
-            return False
+        if isinstance(encoded, Entry):
+            key = None if encoded.is_delayed else encoded.hash
+            if key is not None and self._is_idempotent.setdefault(key, encoded.is_idempotent) != encoded.is_idempotent:
+                return False
+            self.entries.append(encoded)
+        else:
+            self.rows.append(encoded)
         self.jobs.append(job)
-        self.entries.append(entry)
-        self._size += entry.size
+        self._size += size
         return True
 
 
 def enqueue(outlet: Outlet, jobs: Iterable[PreparedJob]) -> int:
     try:
-        _Bulk(outlet, is_blocking=True).run(iter(jobs)).send(None)
+        _Bulk(outlet, is_blocking=True, is_listed=type(jobs) in (list, tuple)).run(iter(jobs)).send(None)
     except StopIteration as end:
         return int(end.value)
     raise AssertionError("a blocking enqueue was suspended")
 
 
 async def aenqueue(outlet: Outlet, jobs: Iterable[PreparedJob] | AsyncIterable[PreparedJob]) -> int:
-    return await _Bulk(outlet, is_blocking=False).run(jobs if isinstance(jobs, AsyncIterable) else iter(jobs))
+    bulk = _Bulk(outlet, is_blocking=False, is_listed=type(jobs) in (list, tuple))
+    return await bulk.run(jobs if isinstance(jobs, AsyncIterable) else iter(jobs))
 
 
 class _Bulk:
     """With `is_blocking`, the coroutines block instead of suspending, so they need no event loop."""
 
-    def __init__(self, outlet: Outlet, *, is_blocking: bool) -> None:
+    def __init__(self, outlet: Outlet, *, is_blocking: bool, is_listed: bool) -> None:
         _runtime.notice_fork()
         self._outlet = outlet
         self._target = outlet.target
         self._is_blocking = is_blocking
+        self._is_listed = is_listed
+        """Any other iterable may commit or roll back between two jobs, so a job in a transaction is written before the next is read."""
         self._taken = 0
         self._filling = _Chunk(0)
         self._sent = _Chunk(0)
@@ -107,7 +119,7 @@ class _Bulk:
         """Returns the exception of the iterable. One that a signal handler raises elsewhere ends the call at once."""
         source = aiter(jobs) if isinstance(jobs, AsyncIterable) else iter(jobs)
         take: Callable[[], PreparedJob] | None = getattr(source, "__next__", None)
-        while not self._failed and not (self._caller and self._caller.has_left):
+        while not self._failed and not (self._caller and self._caller.has_failed):
             try:
                 job = take() if take else await anext(source)  # type: ignore[arg-type]
             except (StopIteration, StopAsyncIteration):
@@ -124,7 +136,7 @@ class _Bulk:
                 raise TypeError(f"expected the result of a task's job(), not {type(job).__name__}")
             if job._outlet is not self._outlet:
                 raise ValueError(f"the task {job.task} belongs to another Tasks object")
-            entry = Entry(job._request) if job._request.can_share_call and isinstance(self._target, Sender) else None
+            entry = self._encode(job._request)
         except (TypeError, ValueError, OverflowError) as error:
             await self._flush()
             self._failed.append(FailedJob(self._taken, job, error))
@@ -136,6 +148,14 @@ class _Bulk:
         elif not self._filling.offer(job, entry):
             await self._advance()
             self._filling.offer(job, entry)
+
+    def _encode(self, request: Request) -> Entry | _outbox.Row | None:
+        """Returns None for a job that cannot join a chunk."""
+        if not isinstance(self._target, Sender):
+            return None
+        if request.can_share_call:
+            return Entry(request)
+        return _outbox.parameters(self._target.name, request) if self._is_listed and request.transaction is not None else None
 
     async def _put_alone(self, job: PreparedJob) -> None:
         try:
@@ -165,8 +185,23 @@ class _Bulk:
                 self._failed.append(FailedJob(self._sent.start + offset, self._sent.jobs[offset], entry.outcome or not_sent()))
         self._sent = self._filling
         self._filling = _Chunk(self._taken)
-        if self._sent.jobs and not self._failed:
+        if self._sent.rows:
+            await self._write(self._sent)
+        elif self._sent.jobs and not self._failed:
             self._ship()
+
+    async def _write(self, chunk: _Chunk) -> None:
+        assert isinstance(self._target, Sender)
+        transaction = chunk.jobs[0]._request.transaction
+        try:
+            if self._failed:
+                raise not_sent()
+            if self._is_blocking:
+                self._target.outbox.put(transaction, chunk.rows)
+            else:
+                await self._target.outbox.aput(transaction, chunk.rows)
+        except Exception as error:  # noqa: BLE001 - each database driver has its own errors
+            self._failed += [FailedJob(index, job, error) for index, job in enumerate(chunk.jobs, chunk.start)]
 
     def _ship(self) -> None:
         assert isinstance(self._target, Sender)

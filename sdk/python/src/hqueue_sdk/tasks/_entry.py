@@ -78,6 +78,10 @@ class Entry:
         if self.size > _MAX_JOB_BYTES:
             raise ValueError(f"a job of {self.size} bytes exceeds the limit of {_MAX_JOB_BYTES}")
 
+    @property
+    def is_withdrawn(self) -> bool:
+        return self.outcome is not None or self.caller.has_left
+
     def join(self, batch: Batch) -> None:
         batch.messages.append(self.message)
         batch.senders.append(self)
@@ -115,7 +119,8 @@ class Caller:
     """Waits for one job, or for a chunk of `enqueue_many`, until each has an outcome."""
 
     has_left = False
-    """Whether its unsent jobs are withdrawn, because it has stopped waiting or one of its jobs has failed."""
+    """Whether its unsent jobs are withdrawn, because it has stopped waiting."""
+    has_failed = False
     has_leader = False
     """Whether an application's thread has taken its job for a first try."""
     wake: Action | None = None

@@ -33,7 +33,7 @@ class JobCall(Call):
 
     def check_wanted(self) -> None:
         for batch in self.batches:
-            withdrawn = [entry.caller.has_left for entry in batch.senders[batch.part]]
+            withdrawn = [entry.is_withdrawn for entry in batch.senders[batch.part]]
             if all(withdrawn) if batch.maybe_stored else any(withdrawn):
                 raise _WithdrawnError
 
@@ -150,16 +150,35 @@ class JobPublisher(Publisher):
             await _create.ensure(self._routes.brokers, self._routes.queue, self._spec)
             await self._routes.count(patience)
 
-    def _place(self) -> None:
-        """This is the hot path of the I/O thread."""
+    def _take_placeable(self) -> list[Entry]:
+        """A job with an idempotency key is in another lane than one without, so each waits for earlier jobs of its key of the other kind."""
         entries = self._unplaced
         self._unplaced = []
+        lanes = [lane for lane in self._lanes.values() if lane.batches]
+        if all(lane.batches[0].is_numbered for lane in lanes) and not any(entry.is_idempotent for entry in entries):
+            return entries
+        placed = (entry for lane in lanes for batch in lane.batches for entry in batch.senders)
+        is_idempotent = {entry.hash: entry.is_idempotent for entry in placed if entry.outcome is None and not entry.is_delayed}
+        held: set[int | None] = set()
+        placeable = []
+        for entry in entries:
+            is_ordered = entry.hash is not None and not entry.is_delayed and not entry.is_withdrawn
+            if is_ordered and (entry.hash in held or is_idempotent.setdefault(entry.hash, entry.is_idempotent) != entry.is_idempotent):
+                held.add(entry.hash)
+                self._unplaced.append(entry)
+            else:
+                placeable.append(entry)
+        return placeable
+
+    def _place(self) -> None:
+        """This is the hot path of the I/O thread."""
+        entries = self._take_placeable()
         count = self._routes.partitions
         filling: dict[int | None, Batch] = {}
         anywhere = None
         for entry in entries:
             partition = None if entry.hash is None else entry.hash % count
-            if entry.caller.has_left:
+            if entry.is_withdrawn:
                 self._finish([entry], not_sent())
             elif entry.fields:
                 if partition is None:
@@ -211,7 +230,7 @@ class JobPublisher(Publisher):
         pinned = {entry.hash for batch in lane.batches if batch.maybe_stored and not batch.is_numbered for entry in batch.senders} - {None}
         for batch in lane.batches:
             part = batch.senders[batch.part]
-            if (batch.maybe_stored or part[0].hash in pinned) and not all(entry.caller.has_left for entry in part):
+            if (batch.maybe_stored or part[0].hash in pinned) and not all(entry.is_withdrawn for entry in part):
                 staying.append(batch)
                 continue
             if batch.maybe_stored:
@@ -266,7 +285,7 @@ class JobPublisher(Publisher):
             caller = entry.caller
             if isinstance(result, Error):
                 result = copy_error(result, result.maybe_stored)
-                caller.has_left = True
+                caller.has_failed = True
             entry.finish(result, index)
             if not caller.unfinished:
                 del self._callers[caller]

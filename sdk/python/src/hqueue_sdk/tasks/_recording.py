@@ -1,15 +1,20 @@
 """Takes the place of the broker in an application's unit tests."""
 
+import itertools
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from datetime import datetime, timedelta
 from typing import Any
 
-from .. import _encode, _job_status
+from .. import _encode, _job_status, _put
+from .._errors import BrokerError, ErrorCode
 from .._message import Data, MessageId, Receipt, ReplacingReceipt, to_bytes
 from .._named import IfPending
 from . import _arguments, _outbox
 from ._request import Request
+
+_TRACE_HEADERS = ("traceparent", "tracestate")
+"""A broker ignores these when it compares a repeat with the first job."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,8 +59,9 @@ class Recorder:
         self.recording = Recording()
         self._pending: dict[tuple[str, bytes], str] = {}
         """The handle for each name and key."""
-        self._receipts: dict[bytes, Receipt] = {}
-        """By idempotency key."""
+        self._firsts: dict[object, tuple[object, Receipt]] = {}
+        """The content and the receipt of the first job with each idempotency key."""
+        self._numbers = itertools.count(1)
 
     def put(self, request: Request) -> Receipt:
         request.check()
@@ -63,11 +69,21 @@ class Recorder:
             _outbox.parameters("", request)
         given = {each.name: getattr(request, each.name) for each in fields(request) if each.name not in ("value", "headers")}
         arguments, headers = _arguments.recorded(request.value, request.headers)
+        receipt = self._deduplicate(request, self._receipt(request))
         self.recording.append(Enqueued(arguments=arguments, headers=headers, **given))
-        receipt = self._receipt(request)
+        return receipt
+
+    def _deduplicate(self, request: Request, receipt: Receipt) -> Receipt:
+        """A broker remembers idempotency keys by partition, and those of delayed jobs separately."""
         if request.idempotency_key is None:
             return receipt
-        first = self._receipts.setdefault(to_bytes(request.idempotency_key), receipt)
+        due = [each or 0 for each in _put.due_ms(request.delay, request.deliver_at)]
+        headers = {name: to_bytes(value) for name, value in (request.headers or {}).items() if name not in _TRACE_HEADERS}
+        content = (request.task, request.value, headers, due)
+        slot = (to_bytes(request.key or ""), to_bytes(request.idempotency_key), any(due))
+        first_content, first = self._firsts.setdefault(slot, (content, receipt))
+        if content != first_content:
+            raise BrokerError(f"the idempotency key {request.idempotency_key!r} was already used for a different job", ErrorCode.INVALID)
         return first._replace(duplicate=first is not receipt)
 
     async def aput(self, request: Request) -> Receipt:
@@ -76,7 +92,7 @@ class Recorder:
     def _receipt(self, request: Request) -> Receipt:
         if request.transaction is not None:
             return _outbox.RECEIPT
-        number = len(self.recording)
+        number = next(self._numbers)
         handle = f"recorded-{number}"
         if request.name is not None:
             return self._put_named((request.name, to_bytes(request.key or request.name)), handle, request.if_pending)

@@ -35,17 +35,31 @@ def client_timeout(retry_for: float) -> float:
     return min(max(retry_for, MIN_TIMEOUT_SECONDS), _TRY_SECONDS)
 
 
+def dedup_window_ms(window: float | timedelta | None) -> int | None:
+    if window is None:
+        return None
+    seconds = window.total_seconds() if isinstance(window, timedelta) else window
+    # The retries of a delayed job need the default window, and a broker allows no more than a day.
+    if not (isinstance(seconds, int | float) and 120 <= seconds <= 24 * 3600):
+        raise ValueError(f"invalid dedup_window {window!r}: expected seconds or a timedelta, from 2 minutes to 24 hours")
+    return round(seconds * 1000)
+
+
 class Sender:
-    def __init__(self, name: str, client: Client | None, partitions: int, ttl: float | timedelta, retry_for: float) -> None:
+    def __init__(
+        self, name: str, client: Client | None, partitions: int, ttl: float | timedelta, retry_for: float, dedup_ms: int | None = None
+    ) -> None:
         if client is not None and not isinstance(client, Client):
             raise TypeError("client must be a hqueue_sdk.Client, also in asyncio code")
         if not 0 <= retry_for <= _MAX_RETRY_SECONDS:
             raise ValueError(f"retry_for must be 0 to {_MAX_RETRY_SECONDS} seconds")
         self.name = name
+        self.outbox = _outbox.Outbox()
         self._clients = [] if client is None else [client]
         self._destination: Destination | None = None
         self._partitions = partitions
         self._ttl = ttl
+        self._dedup_ms = dedup_ms
         self._retry_for = retry_for
 
     @property
@@ -58,7 +72,7 @@ class Sender:
     @property
     def destination(self) -> Destination:
         if self._destination is None:
-            settings = (_create.specify(self.name, self._partitions, self._ttl, for_jobs=True), self._retry_for)
+            settings = (_create.specify(self.name, self._partitions, self._ttl, for_jobs=True, dedup_ms=self._dedup_ms), self._retry_for)
             known = _destinations.setdefault(self.client, {})
             self._destination = known.get(settings) or known.setdefault(settings, Destination(self.client._brokers, self.name, *settings))
         return self._destination
@@ -69,7 +83,7 @@ class Sender:
 
     def without_client(self) -> "Sender":
         """Returns a sender with the same settings that connects through the environment."""
-        return Sender(self.name, None, self._partitions, self._ttl, self._retry_for)
+        return Sender(self.name, None, self._partitions, self._ttl, self._retry_for, self._dedup_ms)
 
     def with_queue(self, call: Callable[[Queue], T]) -> T:
         """Creates the queue only if the call finds it missing, so an existing queue needs no further grant or round trip."""
@@ -83,14 +97,14 @@ class Sender:
 
     def put(self, request: Request) -> Receipt:
         if request.transaction is not None:
-            return _outbox.put(self.name, request)
+            return self.outbox.put(request.transaction, [_outbox.parameters(self.name, request)])
         if request.has_naming:
             return block_on(self._put_named(request))
         return self.destination.put(request)
 
     async def aput(self, request: Request) -> Receipt:
         if request.transaction is not None:
-            return await _outbox.aput(self.name, request)
+            return await self.outbox.aput(request.transaction, [_outbox.parameters(self.name, request)])
         if request.has_naming:
             return await wait_on(self._put_named(request))
         return await self.destination.aput(request)

@@ -110,8 +110,8 @@ class Task(Enqueuer[P], Generic[P, R_co]):
 
         A repeat with the same `idempotency_key` within the queue's deduplication window stores nothing, and its receipt says `duplicate`.
 
-        With a PostgreSQL connection or cursor as `transaction`, the job goes to that database's outbox, and runs only after a commit. Its
-        receipt has no id, and the partition -1. A name, an idempotency key and a transaction exclude each other.
+        With a PostgreSQL connection, cursor or SQLAlchemy session as `transaction`, the job goes to that database's outbox, and runs only
+        after a commit. Its receipt has no id, and the partition -1. A name, an idempotency key and a transaction exclude each other.
         """
         request = Request(
             task=self.name,

@@ -20,7 +20,7 @@ from ._listener import Hook, Listener
 from ._outlet import Outlet
 from ._recording import Recorder, Recording
 from ._request import Request, SetHeaders, check_set_headers
-from ._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, DEFAULT_TTL, Sender
+from ._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, DEFAULT_TTL, Sender, dedup_window_ms
 from ._task import PreparedJob, Task
 from ._worker import Subscription, Worker
 
@@ -37,6 +37,7 @@ class Tasks:
 
     Without a `client`, it connects on first use, through HQUEUE_CONNECT and the other variables that `connect` reads. A missing queue is
     created with `partitions` and `ttl`. An enqueue, a cancel or a status call is retried for `retry_for` seconds, at most 60.
+    `dedup_window` is how long a queue that it creates remembers an idempotency key: from 2 minutes, the default, to 24 hours.
 
     `around` is called with each job's message, and returns a context manager in which the task runs. `set_headers` is called at each
     enqueue with an empty dict, and what it puts there becomes headers of the job.
@@ -57,9 +58,10 @@ class Tasks:
         set_headers: SetHeaders | None = None,
         convert_strings: bool = True,
         arguments_by_name: bool = False,
+        dedup_window: float | timedelta | None = None,
     ) -> None:
         check_set_headers(set_headers)
-        self._outlet = Outlet(Sender(queue, client, partitions, ttl, retry_for), client, set_headers)
+        self._outlet = Outlet(Sender(queue, client, partitions, ttl, retry_for, dedup_window_ms(dedup_window)), client, set_headers)
         self._around = around
         self._convert_strings = convert_strings
         self._arguments_by_name = arguments_by_name

@@ -10,6 +10,8 @@ from uuid import UUID
 SCALARS = frozenset((str, int, float, bool, type(None)))
 TYPES: dict[str, type] = {"UUID": UUID, "Decimal": Decimal, "datetime": datetime, "date": date, "time": time}
 """`datetime` comes before `date`, which is its base class."""
+MIXED = "mixed"
+"""The type of an argument whose strings do not all stand for the same type."""
 
 
 def _iso(text: str) -> str:
@@ -27,11 +29,11 @@ _PARSERS: dict[str, Callable[[str], object]] = {
 
 
 def type_of(argument: object) -> str | None:
-    """Returns which of `TYPES` the argument is or contains. Raises TypeError if it would not arrive as it is."""
+    """Returns which of `TYPES` the argument is or contains, or `MIXED`. Raises TypeError if it would not arrive as it is."""
     found: set[str] = set()
     _collect(argument, found)
     if len(found) > 1:
-        raise TypeError(f"one list or dict cannot mix {' and '.join(sorted(found))}, which all travel as strings: use separate arguments")
+        return MIXED
     found.discard("str")
     return found.pop() if found else None
 
@@ -73,4 +75,31 @@ def restore(value: Any, type_name: str) -> Any:
         return [restore(item, type_name) for item in value]
     if isinstance(value, dict):
         return {key: restore(item, type_name) for key, item in value.items()}
+    return value
+
+
+def paths_of(value: object) -> object:
+    """Returns where a valid argument has values of `TYPES`, in the form that `_arguments` describes, or None if it has none."""
+    if isinstance(value, dict):
+        return {key: paths for key in sorted(value) if (paths := paths_of(value[key]))} or None
+    if isinstance(value, (list, tuple)):
+        items = [paths_of(item) for item in value]
+        if items and items[0] and items.count(items[0]) == len(items):
+            return items[:1]
+        return {str(index): paths for index, paths in enumerate(items) if paths} or None
+    return None if value is None or isinstance(value, (str, int, float)) else _name_of(value)
+
+
+def restore_paths(value: Any, paths: Any) -> Any:
+    """Converts the strings that `paths_of` has found. Lists and dicts may be changed in place."""
+    if isinstance(paths, str) and isinstance(value, str):
+        return _PARSERS[paths](value)
+    if isinstance(paths, list) and isinstance(value, list):
+        [common] = paths
+        return [restore_paths(item, common) for item in value]
+    if not (isinstance(paths, dict) and isinstance(value, (dict, list))):
+        raise TypeError(f"unexpected {type(value).__name__}")
+    for step, rest in paths.items():
+        place = int(step) if isinstance(value, list) else step
+        value[place] = restore_paths(value[place], rest)
     return value
