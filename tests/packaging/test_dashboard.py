@@ -2,14 +2,14 @@
 
 import json
 import re
-import subprocess
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
 import pytest
 from containers import IMAGE, ROOT, Container, wait
+from prometheus import assert_results, scrape
+from workers import evaluate, install_shop, start_worker
 
 DASHBOARD = json.loads((ROOT / "packaging/grafana/dashboard.json").read_text())
 
@@ -29,18 +29,12 @@ def webhook() -> Iterator[str]:
         server.shutdown()
 
 
-def scrape(container: Container) -> dict[str, str]:
-    """The value of each series, with the label that Prometheus adds."""
-    samples = re.findall(r"^(\w+)(?:\{(.*)\})? (\S+)$", container.get("/metrics").stdout, re.MULTILINE)
-    return {f'{name}{{instance="broker",{labels}}}': value for name, labels, value in samples}
-
-
 def queries() -> Iterator[str]:
     """Expressions that have a result only if a panel has a number to show, with the labels of its legend."""
     # An outbox needs PostgreSQL, so tests/postgres/outbox/alerts.rs checks its panels.
     for panel in (panel for panel in DASHBOARD["panels"] if "outbox" not in panel["title"].lower()):
         for target in panel["targets"]:
-            query = target["expr"].replace("$queue", "q").replace("$__rate_interval", "5m")
+            query = target["expr"].replace("$queue", "(q|jobs)").replace("$__rate_interval", "5m")
             yield f"({query}) >= 0"
             for label in re.findall(r"\{\{(\w+)\}\}", target.get("legendFormat", "")):
                 yield f"({query}) unless on ({label}) vector(0)"
@@ -50,28 +44,34 @@ def queries() -> Iterator[str]:
             yield f'{metric}{{{label}="q"}}'
 
 
-def test_every_query_has_a_result(container: Container, webhook: str, tmp_path: Path) -> None:
+def test_every_query_has_a_result(container: Container, new_container: Callable[[], Container], webhook: str) -> None:
     container.start(json.loads(IMAGE["CMD"]))
     container.hqueue("create", "q", "--partitions", "1")
     container.hqueue("put", "q", "--topic", "t", "--delay", "1h", "later")
     container.hqueue("put", "q", "--topic", "t", "first")
     for policy in ("dead-letter", "block"):
         container.hqueue("add_subscriber", "q", policy, "--address", webhook, "--from", "earliest", "--max-attempts", "1", "--on-poison", policy)
-    expected = ['state="blocked"', "hqueue_dead_letters{", "hqueue_delayed_messages{"]
+    worker = new_container()
+    install_shop(worker, {"HQUEUE_CONNECT": f"{container.address}:9190"})
+    start_worker(worker, ["python", "-c", "import shop; shop.tasks.run()"])
+    finished = 'hqueue_task_finished_jobs_total{instance="broker",queue="jobs",subscriber="tasks",topic="ship"}'
+    evaluate(worker, "shop.ship.enqueue('first')")
+    wait("the first job is counted", lambda: scrape(container).get(finished) == "1")
+    expected = ['state="blocked"', 'kind="blocked"', "hqueue_dead_letters{", "hqueue_delayed_messages{"]
     wait("the failures are exported", lambda: all(text in "".join(scrape(container)) for text in expected))
     before = scrape(container)
     container.hqueue("put", "q", "--topic", "t", "second")
     syncs = 'hqueue_sync_seconds_bucket{instance="broker",le="+Inf"}'
     wait("its sync is counted", lambda: scrape(container)[syncs] != before[syncs])
-    after = scrape(container)
+    evaluate(worker, "shop.ship.enqueue('second')")
+    wait("the second job is counted", lambda: scrape(container)[finished] == "2")
 
-    test = {
-        "interval": "1m",
-        "input_series": [{"series": name, "values": f"{before.get(name, '_')} {value}"} for name, value in after.items()],
-        "promql_expr_test": [
-            {"expr": f"count({query}) > bool 0", "eval_time": "1m", "exp_samples": [{"labels": "{}", "value": 1}]} for query in queries()
-        ],
-    }
-    file = tmp_path / "test.yml"
-    file.write_text(json.dumps({"tests": [test]}))
-    subprocess.run([ROOT / "packaging/prometheus/promtool", "test", "rules", file], check=True)
+    assert_results({f"count({query}) > bool 0": 1 for query in queries()}, before, scrape(container))
+
+
+def test_panels_have_their_own_ids_and_places() -> None:
+    panels = DASHBOARD["panels"]
+    assert len({panel["id"] for panel in panels}) == len(panels)
+    places = [panel["gridPos"] for panel in panels]
+    cells = [(place["x"] + x, place["y"] + y) for place in places for x in range(place["w"]) for y in range(place["h"])]
+    assert len(set(cells)) == len(cells)
