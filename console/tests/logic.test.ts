@@ -11,6 +11,7 @@ import { indentJson } from "../src/messages/content";
 import { parseReference } from "../src/messages/reference";
 import { TrafficHistory } from "../src/overview/history";
 import { pathOf } from "../src/problems/subject";
+import { stillToStore } from "../src/tasks/backlog";
 import { toBars } from "../src/tasks/bars";
 import { byProcess } from "../src/tasks/processes";
 
@@ -172,4 +173,18 @@ test("the attachments of a process make one row, under the name of the main one"
     { name: "c", slots: 6, running: 3, main, ownSlots: [own] },
     { name: "b", slots: 8, running: 0, main: ofOlderBroker, ownSlots: [] },
   ]);
+});
+
+test("the progress of a skip ignores newer jobs and other tasks, and ends without a backlog", () => {
+  const status = (dead_letters: number, waiting: number) => {
+    const workload = { ready: 0, running: 0, waiting, ready_seconds: 0 };
+    const task = { topic: "a", finished: 0, failed: 0, dead: 0, skipped: 0, run_seconds: 0, dead_letters, workload };
+    return { tasks: [task], dead_letters: 2 * dead_letters, lag_messages: 5000 };
+  };
+  const before = status(10, 100);
+  assert.equal(stillToStore(100, before, status(50, 900), "a"), 60);
+  assert.equal(stillToStore(100, before, status(120, 900), "a"), 0);
+  // Somebody has dropped the letters.
+  assert.equal(stillToStore(100, before, status(0, 900), "a"), 100);
+  assert.equal(stillToStore(100, before, status(0, 0), "a"), 0);
 });

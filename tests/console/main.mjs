@@ -7,6 +7,7 @@ describe("console", async () => {
   after(closeBrowser);
   // A test that has timed out may have left something behind that keeps the process alive.
   after(() => setTimeout(() => process.exit(1), 30_000).unref());
+  await import("./backlog.mjs");
   await import("./bulk.mjs");
   await import("./direction.mjs");
   await import("./figures.mjs");

@@ -59,6 +59,32 @@ consoleTest("the overview has the problems of `hqueue status`, and its verdict",
   await ui.sees("has jobs but no subscriber");
 });
 
+for (const notify of ["endpoint-events", ""]) {
+  consoleTest(
+    `dead URLs ${notify ? "with" : "without"} --notify leave dead jobs on the overview`,
+    async ({ t, broker, page, ui }) => {
+      for (const queue of ["events", "endpoint-events", "jobs"]) await broker.createQueue(queue);
+      const dead = await startWebhook(t, () => true);
+      const healthy = await startWebhook(t);
+      const options = { ...FAST_RETRIES, notify, "on-poison": "block" };
+      // More than a collapsed list shows, and a small share of all.
+      for (const name of numbered("dead-", 6)) await broker.subscribe("events", name, { addresses: [dead.url], options });
+      for (const name of numbered("healthy-", 30)) await broker.subscribe("events", name, { addresses: [healthy.url], options });
+      await broker.publish("events", ["event"]);
+      await broker.subscribe("jobs", "tasks", { addresses: [dead.url], options: FAST_RETRIES });
+      await broker.publish("jobs", ["job"]);
+
+      await ui.open("/");
+      const urgent = page.getByRole("region", { name: "Needs attention" });
+      const customers = notify ? page.getByRole("region", { name: "Notices" }) : urgent;
+      await ui.sees("events / dead-", customers);
+      await ui.button(/^and \d+ more$/, customers).waitFor();
+      await urgent.getByRole("link", { name: /^dead letters jobs/ }).waitFor();
+      if (notify) await urgent.getByText("events / dead-").first().waitFor({ state: "detached" });
+    },
+  );
+}
+
 consoleTest("problems of unknown kinds are shown by their severity and subject", async ({ broker, page, ui }) => {
   await broker.createQueue("q");
   await broker.subscribe("q", "s");

@@ -25,8 +25,7 @@ async function deployBadly(t, broker) {
 
 consoleTest("one failing task of 20 is named, traced, paused and redriven", async ({ t, broker, page, ui }) => {
   const worker = await deployBadly(t, broker);
-  const task = (name) => page.locator("tr.expandable").filter({ hasText: name });
-  const figures = async (name) => (await task(name).locator(".number").allTextContents()).slice(0, 3);
+  const { task } = ui;
   const pausedTopics = async () => (await broker.get(SUBSCRIBER)).paused_topics;
 
   await ui.open("/");
@@ -35,8 +34,8 @@ consoleTest("one failing task of 20 is named, traced, paused and redriven", asyn
   await ui.follow(/task failing.*send_invoice.*KeyError/);
   await ui.sees(/in look_up_vat/, page.locator("pre"));
   assert.equal(await task("").count(), 20);
-  assert.deepEqual(await figures("send_invoice"), ["0", "6", "3"]);
-  assert.deepEqual(await figures("\\07"), ["3", "0", "0"]);
+  await ui.seesTask("send_invoice", { Finished: "0", Failed: "6", "Dead letters": "3" });
+  await ui.seesTask("\\07", { Finished: "3", Failed: "0", "Dead letters": "0" });
 
   await ui.click("Pause", task("send_invoice"));
   await ui.sees("paused", task("send_invoice"));
@@ -82,7 +81,7 @@ consoleTest(
     await deployBadly(t, broker);
     await broker.post(`${SUBSCRIBER}/pause-topics`, { topics: ["send_invoice"] });
     const { ids } = await broker.publish("jobs", [ARGUMENTS], { topic: "send_invoice", key: "confidential-key" });
-    const offersNothing = async () => assert.equal(await ui.button(/^(Pause|Unpause|Redrive|Stop|Run now)/).count(), 0);
+    const offersNothing = async () => assert.equal(await ui.button(/^(Pause|Unpause|Redrive|Stop|Run now|Set aside)/).count(), 0);
     const bodies = [];
     page.on("response", (response) => bodies.push(response.text().catch(String)));
 

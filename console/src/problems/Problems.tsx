@@ -6,6 +6,7 @@ import { count } from "../lib/format";
 import { Badge, type Tone } from "../ui/Badge";
 import { Icon } from "../ui/Icon";
 import { Card } from "../ui/layout";
+import { firstProblems } from "./first";
 import { pathOf, subjectOf } from "./subject";
 
 /** More rows would push the rest of the page off the screen. */
@@ -61,7 +62,7 @@ function List({
   if (!rows.length) return null;
   const content = (
     <>
-      {rows.slice(0, expanded ? undefined : first).map((problem) => (
+      {(expanded ? rows : firstProblems(rows, first)).map((problem) => (
         <Row problem={problem} brief={brief} />
       ))}
       {rows.length > first && (

@@ -6,7 +6,9 @@ import { messagePath, queryString, queuePath, subscriberPath } from "../lib/path
 /** Any other kind leads to its subject's first tab. */
 const TABS = new Map([
   ["dead_letters", "/dead-letters"],
+  ["letters_expiring", "/dead-letters"],
   ["workers_full", "/jobs"],
+  ["task_hung", "/jobs"],
   ["offline", "/partitions"],
 ]);
 
@@ -15,7 +17,8 @@ export const subjectOf = ({ broker, queue, subscriber, topic }: StatusProblem): 
 
 export function pathOf({ kind, broker, queue, subscriber, topic, partition, message_id }: StatusProblem): string | undefined {
   if (!queue) return broker ? "/brokers" : undefined;
-  if (subscriber && topic) return `${subscriberPath(queue, subscriber)}/tasks${queryString({ topic: unescapeTopic(topic) })}`;
+  if (subscriber && topic)
+    return subscriberPath(queue, subscriber) + (TABS.get(kind) ?? "/tasks") + queryString({ topic: unescapeTopic(topic) });
   if (message_id && partition != null) return messagePath(queue, { partition, id: message_id });
   return (subscriber ? subscriberPath(queue, subscriber) : queuePath(queue)) + (TABS.get(kind) ?? "");
 }

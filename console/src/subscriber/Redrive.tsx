@@ -103,7 +103,7 @@ export function DropLetters(target: Target) {
       confirmName={letters ? undefined : name}
       submit={submit}
     >
-      <p>Dropped dead letters are permanently deleted and cannot be redriven.</p>
+      <p>Dropped dead letters cannot be listed or redriven again. Their data stays in the store until they expire.</p>
       <ErrorNotice error={scope.error} />
     </FormDialog>
   );

@@ -5,7 +5,9 @@ import { useGrants } from "../api/grants";
 import type { MessageRef } from "../api/parts";
 import { useLoader } from "../api/resource";
 import type { Attempts, DeadLetterPage } from "../api/types";
+import { age } from "../lib/format";
 import { messagePath, queryString, subscriberPath } from "../lib/paths";
+import { SetAsideButton } from "../subscriber/SetAside";
 import { Loaded } from "../ui/states";
 import { Time } from "../ui/Time";
 import { Trace } from "../ui/Trace";
@@ -28,6 +30,7 @@ async function latestFailure(path: string, topic: string, readsLetters: boolean)
 export function TaskDetails({ queue, name, task: { topic, figures } }: { queue: string; name: string; task: TaskRow }): VNode {
   const path = subscriberPath(queue, name);
   const mayConsume = useGrants(queue)("consume");
+  const isAdmin = useGrants(queue)("admin");
   const readsLetters = mayConsume && !!figures?.dead_letters;
   // It is not polled, so that a trace stays while it is read.
   const key = topic && (figures?.last_error || readsLetters) ? `${path} ${topic}` : null;
@@ -52,11 +55,15 @@ export function TaskDetails({ queue, name, task: { topic, figures } }: { queue: 
   );
   return (
     <div ref={element}>
+      {!!figures?.workload?.ready_seconds && (
+        <p class="detail">The oldest ready job has been due for {age(figures.workload.ready_seconds)}.</p>
+      )}
       {key && <Loaded from={failure}>{(found) => found && describe(found)}</Loaded>}
       <p class="detail links">
         {link("jobs", "Show jobs")}
         {link("attempts", "Show failed attempts")}
         {link("dead-letters", "Show dead letters")}
+        {isAdmin && topic && <SetAsideButton queue={queue} name={name} selector={{ topic }} />}
       </p>
     </div>
   );

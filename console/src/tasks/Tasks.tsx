@@ -2,6 +2,7 @@ import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { useTaskHistory } from "../api/figures";
 import { useGrants } from "../api/grants";
+import type { Task } from "../api/parts";
 import type { SubscriberDetails } from "../api/types";
 import { age, count, NONE } from "../lib/format";
 import { useCluster } from "../overview/cluster";
@@ -36,25 +37,32 @@ const NAME: Column<TaskRow> = {
   class: "fill",
 };
 
-const counter = (title: string, field: "finished" | "failed" | "dead_letters", extraClass = ""): Column<TaskRow> => ({
-  title,
-  cell: ({ figures }) => (figures ? count(figures[field] ?? 0) : NONE),
-  sortBy: ({ figures }) => figures?.[field] ?? 0,
-  class: `number ${extraClass}`,
-});
+/** A broker leaves out a figure that it does not know. */
+function counter(title: string, read: (task: Task) => number | null | undefined, extraClass = ""): Column<TaskRow> {
+  const value = ({ figures }: TaskRow): number | null | undefined => figures && read(figures);
+  const cell = (row: TaskRow): string => {
+    const jobs = value(row);
+    return jobs == null ? NONE : count(jobs);
+  };
+  return { title, cell, sortBy: (row) => value(row) ?? 0, class: `number dense ${extraClass}` };
+}
 
 const meanSeconds = ({ figures }: TaskRow): number =>
   figures ? figures.run_seconds / Math.max(1, figures.finished + figures.failed) : 0;
 
 const FIGURES: Column<TaskRow>[] = [
-  counter("Finished", "finished", "wide"),
-  counter("Failed", "failed"),
-  counter("Dead letters", "dead_letters", "wide"),
+  counter("Ready", (task) => task.workload?.ready),
+  counter("Running", (task) => task.workload?.running, "wide"),
+  counter("Waiting", (task) => task.workload?.waiting, "wide"),
+  counter("Finished", (task) => task.finished, "wide"),
+  counter("Failed", (task) => task.failed),
+  counter("Skipped", (task) => task.skipped, "wide"),
+  counter("Dead letters", (task) => task.dead_letters, "wide"),
   {
     title: "Mean time",
     cell: (row) => (meanSeconds(row) ? age(meanSeconds(row)) : NONE),
     sortBy: meanSeconds,
-    class: "number wide",
+    class: "number dense wide",
   },
 ];
 
@@ -70,7 +78,7 @@ export function Tasks({ queue, subscriber, topic }: { queue: string; subscriber:
     title: "Activity",
     header: charts && `Last ${count(charts.seconds / 60)} min`,
     cell: ({ label }) => <TaskChart bars={charts?.byTask.get(label)} />,
-    class: "wide",
+    class: "dense wide",
   };
   const columns = [NAME, chart, ...FIGURES];
   if (useGrants(queue)("admin"))

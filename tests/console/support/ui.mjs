@@ -15,6 +15,7 @@ export class Ui {
   click = (name, scope) => this.button(name, scope).click();
   follow = (name) => this.#page.getByRole("main").getByRole("link", { name }).click();
   row = (hasText) => this.#page.getByRole("row").filter({ hasText });
+  task = (hasText) => this.#page.locator("tr.expandable").filter({ hasText });
   sees = (text, scope = this.#page) => scope.getByText(text).first().waitFor();
   seesTitle = (name) => this.#page.getByRole("heading", { level: 1, name }).waitFor();
   seesState = (state) => this.#seesAll(".page-header .badge", [state]);
@@ -54,6 +55,16 @@ export class Ui {
     await this.fill(fields);
     await this.click(action, this.dialog);
     await this.sees(response, this.dialog.getByRole("alert"));
+  }
+
+  /** Checks the cells of a task's row, by the titles of their columns. */
+  seesTask(name, expected) {
+    return eventually(async () => {
+      const titles = await this.#page.getByRole("region", { name: "Tasks" }).locator("th").allTextContents();
+      const cells = await this.task(name).locator("td").allTextContents();
+      const shown = Object.keys(expected).map((title) => [title, cells[titles.indexOf(title)]]);
+      assert.deepEqual(Object.fromEntries(shown), expected);
+    });
   }
 
   #seesAll(selector, texts) {
