@@ -258,7 +258,9 @@ struct TDelayedPut {
   10: optional string timeZone,
   11: optional i64 everyMs,
   /** The put's first message, if findNamed was asked for it. */
-  12: optional TMessage message
+  12: optional TMessage message,
+  /** From selectDelayed: how many of its messages match. */
+  13: optional i32 matching
 }
 
 /** A push that a worker received from a former owner or on a former stream, and whose result that broker may not have. */
@@ -944,7 +946,53 @@ struct TJobs {
   3: bool moreRunning,
   4: bool moreWaiting,
   /** Brokers whose jobs are missing. */
-  5: list<string> warnings
+  5: list<string> warnings,
+  /** From selectJobs, like the fields below: jobs that wait for their turn, roughly the oldest. Their reason is queued. */
+  6: optional list<TJob> queued,
+  7: optional bool moreQueued,
+  /** All unfinished jobs that match, whether or not they are listed. */
+  8: optional i64 matching,
+  /** False: matching is a lower bound. */
+  9: optional bool matchingExact
+}
+
+/** Selects the jobs that match every field that is set. At least one is required. */
+struct TJobSelector {
+  /** The topic, which is the name of the task. */
+  1: optional binary topic,
+  /** An empty key selects the jobs that have none, or an invented one (hq-any-...). */
+  2: optional binary key
+}
+
+struct TSkippedJobs {
+  /** The unfinished jobs that matched. */
+  1: i64 messages,
+  /** How many of them are not stored as dead letters yet. The brokers go on with those, also after a restart. */
+  2: i64 remaining,
+  /** False: both counts are lower bounds. All matching jobs are skipped nevertheless. */
+  3: bool exact,
+  /** Matching delayed jobs, other than schedules. They are not skipped: see cancelDelayedJobs. */
+  4: i64 delayed,
+  /** False: delayed is a lower bound. */
+  5: bool delayedExact
+}
+
+struct TDelayedPage {
+  /** Earliest first. The list can be short or empty although the search is not complete. */
+  1: list<TDelayedPut> puts,
+  /** Pass it to the next call. Absent: the search is complete. */
+  2: optional string cursor
+}
+
+/** The result of one call of cancelDelayedJobs. */
+struct TCancelledJobs {
+  1: i64 messages,
+  /** Matching schedules, which are kept. */
+  2: i64 schedules,
+  /** Matching messages that are kept, because their put also has messages that do not match. */
+  3: i64 mixed,
+  /** Pass it to the next call. Absent: the search is complete. */
+  4: optional string cursor
 }
 
 struct TResent {
@@ -1059,7 +1107,11 @@ struct TTaskStatus {
   10: optional i16 lastErrorPartition,
   11: optional string lastErrorID,
   /** The dead letters that are stored now. */
-  12: optional i64 deadLetters
+  12: optional i64 deadLetters,
+  /** Its unfinished jobs. Absent if they are not known, and before 0.1.5. */
+  13: optional TWorkload workload,
+  /** Jobs that the task's expires or missed policy has skipped. Absent before 0.1.5. */
+  14: optional i64 skipped
 }
 
 /** A consumer that is attached with a number of slots. */
@@ -1467,7 +1519,22 @@ service HQueueAdminService {
   /** Ends the wait of one message, but not a pause. */
   TEndedWaits resumeMessage(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: TMessageID id) throws (1: HQueueError error),
   /** Like listJobs, for one topic. */
-  TJobs listTopicJobs(1: Text queueName, 2: Text subscriber, 3: Text topic, 4: i32 limit) throws (1: HQueueError error)
+  TJobs listTopicJobs(1: Text queueName, 2: Text subscriber, 3: Text topic, 4: i32 limit) throws (1: HQueueError error),
+  /** Like listJobs, for the selected jobs. It also counts them, and lists those that are queued. */
+  TJobs selectJobs(1: Text queueName, 2: Text subscriber, 3: TJobSelector selector, 4: i32 limit) throws (1: HQueueError error),
+  /** Dead-letters the selected jobs that are unfinished now, with any ordering. Running jobs may finish. With dryRun they are only counted. */
+  TSkippedJobs skipJobs(1: Text queueName, 2: Text subscriber, 3: TJobSelector selector, 4: bool dryRun) throws (1: HQueueError error),
+  /** Ends the waits of the selected jobs, but not a pause. */
+  TEndedWaits resumeJobs(1: Text queueName, 2: Text subscriber, 3: TJobSelector selector) throws (1: HQueueError error),
+  /** Searches for a few seconds for up to `limit` delayed puts that have a selected message. The first cursor is empty. */
+  TDelayedPage selectDelayed(1: Text queueName, 2: TJobSelector selector, 3: bool onlySchedules, 4: string cursor, 5: i32 limit)
+      throws (1: HQueueError error),
+  /**
+   * Cancels the delayed puts whose messages are all selected, other than schedules. It returns after a few seconds: repeat it while the
+   * result has a cursor. The first cursor is empty. An empty key requires a topic. With dryRun nothing is changed.
+   */
+  TCancelledJobs cancelDelayedJobs(1: Text queueName, 2: TJobSelector selector, 3: string cursor, 4: bool dryRun)
+      throws (1: HQueueError error)
 }
 
 /**

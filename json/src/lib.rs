@@ -17,6 +17,7 @@ mod patch;
 mod problem;
 mod queue;
 mod ranges;
+mod selector;
 mod subscriber;
 mod task;
 mod text;
@@ -25,13 +26,14 @@ mod workload;
 pub use self::attempt::*;
 pub use self::cluster::*;
 pub use self::explanation::*;
-pub use self::job::Jobs;
+pub use self::job::{CancelledJobs, Jobs, SkippedJobs};
 pub use self::job_status::JobStatus;
 pub use self::message::*;
 pub use self::new_message::*;
 pub use self::queue::*;
 #[doc(hidden)]
 pub use self::ranges::partitions as partition_ranges;
+pub use self::selector::JobSelector;
 pub use self::subscriber::*;
 pub use self::text::{escaped, rfc3339};
 

@@ -33,6 +33,7 @@ mod refusals;
 mod retention;
 mod rolling_restart;
 mod security;
+mod selection;
 mod steering;
 mod subscribers_across_brokers;
 mod task_figures;

@@ -146,6 +146,9 @@ fn the_second_release_blocks_only_what_is_newer() {
     {
         run(&cluster.brokers[0], line).refused(1, &["upgrade broker old"]);
     }
+    for line in ["skip q s --task t --yes", "resume q s --task t", "jobs q s --key k", "delayed cancel q --task t --yes"] {
+        run(&cluster.brokers[0], line).refused(1, &["by topic or key", "upgrade broker old"]);
+    }
     for (option, value) in [("concurrency-per-key", "2"), ("keyless", "parallel"), ("notify-on", "errors")] {
         run(&cluster.brokers[0], &format!("set_subscriber q s --{option} {value}")).refused(1, &[option, "upgrade broker old"]);
     }

@@ -23,7 +23,7 @@ const PRINCIPALS: &[(&str, &str)] = &[
 const RULES: &[(&str, &str)] = &[
     ("monitor operator consumer mailer billing owner root", "getDefinition getBriefDefinition"),
     ("owner root", "applyDefinition"),
-    ("producer owner root", "publishNamed cancelNamed"),
+    ("producer owner root", "publishNamed cancelNamed cancelDelayedJobs"),
     ("consumer mailer billing owner root", "findNamed"),
     ("outsider monitor operator producer consumer mailer billing owner root", "reorderReplies openChannels"),
     (
@@ -32,13 +32,13 @@ const RULES: &[(&str, &str)] = &[
     ),
     (
         "monitor operator producer consumer mailer billing owner root",
-        "identify describeQueue getQueueLocations getDataLocations listDelayed listSchedules getJobStatus",
+        "identify describeQueue getQueueLocations getDataLocations listDelayed listSchedules getJobStatus selectDelayed",
     ),
     (
         "monitor operator consumer mailer billing owner root",
         "queueStatus listSubscribers explainMessage previewSeek listAttempts listJobs listTopicJobs explainDelayed",
     ),
-    ("monitor operator consumer mailer billing owner root", "subscriberStatus"),
+    ("monitor operator consumer mailer billing owner root", "subscriberStatus selectJobs"),
     ("consumer mailer billing owner root", "messageScannerOpenFiltered"),
     (
         "consumer mailer owner root",
@@ -60,7 +60,7 @@ const RULES: &[(&str, &str)] = &[
     ("root", "movePartition switchBalancer decommissionBroker openBackup openPartialBackup readBackup closeBackup"),
     ("owner root", "locateDeadLetters resendMessage skipKey unpauseSubscriber endWaits resumeKey changeSubscriber"),
     ("consumer mailer owner root", "moveSubscriber"),
-    ("owner root", "pauseTopics unpauseTopics interruptMessage interruptKey resumeMessage"),
+    ("owner root", "pauseTopics unpauseTopics interruptMessage interruptKey resumeMessage skipJobs resumeJobs"),
     ("", "addDeadLetter redeliver findDeadLetters seekOwned offerLetters"),
 ];
 

@@ -87,6 +87,7 @@ mod retention;
 mod schedules;
 mod sdk;
 mod security;
+mod selection;
 mod set_subscriber;
 mod shell;
 mod skip_key;

@@ -70,7 +70,7 @@ fn a_paused_subscriber_skips_messages_that_it_has_not_read() {
 fn what_cannot_be_skipped_is_refused() {
     let (broker, _receiver) = start("--partitions 1");
     run(&broker, "add_subscriber q plain").text();
-    run(&broker, "skip q plain --key a --yes").refused(1, &["--ordering key"]);
+    Http::new(&broker).send("POST", "queues/q/subscribers/plain/skip-key", json!({"key": "a"})).problem(409, "--ordering key");
     run(&broker, "skip q nobody --key a --yes").refused(1, &["nobody"]);
     run(&broker, "skip q s --key a --partition 0 --yes").refused(2, &["--partition"]);
     run(&broker, "skip q s --yes").refused(2, &["--partition"]);

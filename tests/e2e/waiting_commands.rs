@@ -16,7 +16,7 @@ fn a_replay_and_a_pause_leave_waits_for_resume_to_end() {
     deferred.check_replay(&broker);
     deferred.check_resume(&broker);
     run(&broker, "add_subscriber q plain").text();
-    run(&broker, "resume q plain --key k").refused(1, &["--ordering key"]);
+    Http::new(&broker).send("POST", "queues/q/subscribers/plain/resume-key", json!({"key": "k"})).problem(409, "--ordering key");
     run(&broker, "unpause q nobody").refused(1, &["nobody"]);
 }
 

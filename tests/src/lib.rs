@@ -45,6 +45,7 @@ pub mod rising;
 pub mod schedules;
 pub mod security;
 mod seed;
+pub mod selection;
 pub mod silent;
 pub mod size_limit;
 pub mod small_disk;

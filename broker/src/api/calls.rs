@@ -8,6 +8,7 @@
 //! - `filtered`: `access::filter` removes from the result what the caller may not see.
 //! - The **rule** is the grant that the call needs.
 //! - With **audit**, a permitted call is recorded with these details, which never include secrets or messages.
+//! - `=> named` follows if its name in that record depends on the arguments.
 //!
 //! Puts are not decoded into argument structs, and go through `Caller::authorize_put`.
 
@@ -35,6 +36,11 @@ macro_rules! client_calls {
             GetDataLocations(a: GetDataLocationsArgs) -> status.data_locations => AnyGrant(&a.queue_name);
             ListDelayed(a: ListDelayedArgs) -> delayed.list [routed, filtered] => AnyGrant(&a.queue_name);
             ListSchedules(a: ListSchedulesArgs) -> named_puts.list_schedules [routed, filtered] => AnyGrant(&a.queue_name);
+            // A search by key reveals keys, so it needs a grant that shows them.
+            SelectDelayed(a: SelectDelayedArgs) -> delayed_jobs.list [filtered]
+                => if a.selector.key.is_some() { ProduceOrConsume(&a.queue_name) } else { AnyGrant(&a.queue_name) };
+            SelectJobs(a: SelectJobsArgs) -> jobs.select [filtered]
+                => Queue(if a.selector.key.is_some() { Consume } else { Monitor }, &a.queue_name);
             GetJobStatus(a: GetJobStatusArgs) -> job_statuses.get [routed, filtered] => AnyGrant(&a.queue_name);
             FindNamed(a: FindNamedArgs) -> named_puts.find
                 => if a.with_message { Queue(Consume, &a.queue_name) } else { ProduceOrConsume(&a.queue_name) };
@@ -57,6 +63,8 @@ macro_rules! client_calls {
 
             CancelDelayed(a: CancelDelayedArgs) -> delayed.cancel [routed]
                 => Queue(Produce, &a.queue_name), audit shown(&a.handle);
+            CancelDelayedJobs(a: CancelDelayedJobsArgs) -> delayed_jobs.cancel => Queue(Produce, &a.queue_name),
+                audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run));
             CancelNamed(a: CancelNamedArgs) -> named_puts.cancel => Queue(Produce, &a.queue_name),
                 audit format!("name {} key {}", shown(&a.name), shown(&a.key));
 
@@ -113,7 +121,7 @@ macro_rules! client_calls {
             UnpauseTopics(a: UnpauseTopicsArgs) -> subscriptions.unpause_topics
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit details::topic_list(&a.topics);
             EndWaits(a: EndWaitsArgs) -> resumes.end_waits => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
-            ResumeKey(a: ResumeKeyArgs) -> resumes.resume_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
+            ResumeKey(a: ResumeKeyArgs) -> selected_jobs.resume_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("key {}", shown(&a.key));
             DeleteSubscriber(a: DeleteSubscriberArgs) -> subscriptions.delete
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
@@ -124,8 +132,14 @@ macro_rules! client_calls {
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
             SkipMessage(a: SkipMessageArgs) -> messages.skip [routed] => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("partition {}{}", a.partition, dry_run(a.dry_run));
-            SkipKey(a: SkipKeyArgs) -> key_skips.skip => Subscriber(Admin, &a.queue_name, &a.subscriber),
+            SkipKey(a: SkipKeyArgs) -> selected_jobs.skip_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("key {}{}", shown(&a.key), dry_run(a.dry_run));
+            SkipJobs(a: SkipJobsArgs) -> selected_jobs.skip => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run))
+                => named if a.selector.topic.is_some() { rpc::SkipJobs::NAME } else { rpc::SkipKey::NAME };
+            ResumeJobs(a: ResumeJobsArgs) -> selected_jobs.resume => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit details::selector(&a.selector)
+                => named if a.selector.topic.is_some() { rpc::ResumeJobs::NAME } else { rpc::ResumeKey::NAME };
             InterruptMessage(a: InterruptMessageArgs) -> job_commands.interrupt [routed]
                 => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("{}{}", details::message(a.partition, &a.id), dry_run(a.dry_run));

@@ -29,6 +29,7 @@ use self::admin::backup::Backups;
 use self::admin::cluster::ClusterAdmin;
 use self::admin::definitions::{Definitions, Schedules};
 use self::admin::delayed::DelayedAdmin;
+use self::admin::delayed_jobs::DelayedJobs;
 use self::admin::explain_delayed::DelayedExplainer;
 use self::admin::job_commands::JobCommands;
 use self::admin::job_status::JobStatuses;
@@ -40,7 +41,7 @@ use self::admin::queues::QueueAdmin;
 use self::admin::resume::Resumes;
 pub use self::admin::seek::BACKWARD_ONLY;
 use self::admin::seek::Seeks;
-use self::admin::skip_key::KeySkips;
+use self::admin::selected_jobs::SelectedJobs;
 use self::admin::subscriber_endpoints::SubscriberEndpoints;
 use self::admin::subscriptions::SubscriptionAdmin;
 pub(crate) use self::calls::client_calls;
@@ -103,7 +104,8 @@ pub struct Api {
     positions: Arc<Positions>,
     seeks: Seeks,
     job_commands: JobCommands,
-    key_skips: KeySkips,
+    selected_jobs: SelectedJobs,
+    delayed_jobs: Arc<DelayedJobs>,
     registrations: Arc<Registrations>,
     attachments: Attachments,
     messages: Arc<MessageAdmin>,
@@ -145,6 +147,7 @@ impl Api {
         let registrations = Registrations::start(broker(), enrollment.clone(), attached);
         let leftovers = Arc::new(Leftovers::new(broker()));
         let delayed = Arc::new(DelayedAdmin::new(broker()));
+        let delayed_jobs = Arc::new(DelayedJobs::new(broker()));
         let endpoints = SubscriberEndpoints::new(metadata.clone(), records());
         let letters = DeadLetters::new(Arc::clone(registry), Arc::clone(router), metadata.clone());
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
@@ -178,7 +181,8 @@ impl Api {
             status: Status::new(broker()),
             seeks: Seeks::new(broker(), records()),
             job_commands: JobCommands::new(broker(), records()),
-            key_skips: KeySkips::new(broker(), records()),
+            selected_jobs: SelectedJobs::new(broker(), records(), Arc::clone(&delayed_jobs)),
+            delayed_jobs,
             attachments: Attachments::new(attach, enrollment),
             positions,
             registrations,
@@ -267,8 +271,12 @@ impl Api {
         &self.resumes
     }
 
-    pub fn key_skips(&self) -> &KeySkips {
-        &self.key_skips
+    pub fn selected_jobs(&self) -> &SelectedJobs {
+        &self.selected_jobs
+    }
+
+    pub fn delayed_jobs(&self) -> &DelayedJobs {
+        &self.delayed_jobs
     }
 
     pub fn job_commands(&self) -> &JobCommands {

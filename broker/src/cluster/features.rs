@@ -107,6 +107,7 @@ impl Feature {
     pub const RESUME_KEY: Self = Self::new("resume --key", Release::V0_1_4);
     pub const RESUME_MESSAGE: Self = Self::new("resume --id", Release::V0_1_4);
     pub const INTERRUPT: Self = Self::new("skip --interrupt", Release::V0_1_4);
+    pub const JOB_SELECTORS: Self = Self::new("this selection of jobs by topic or key", Release::V0_1_5);
     pub const NOTIFY_ON: Self = Self::new("the notify-on option", Release::V0_1_5);
 
     const fn new(name: &'static str, since: Release) -> Self {

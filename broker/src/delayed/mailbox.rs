@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use hqueue_json::JobSelector;
 use hqueue_storage::delayed::{
     Cancellation, DelayedPut, GROUP_BYTES, GROUP_PUTS, Handle, NewPut, PutKey, PutName, Scheduled, Totals,
 };
@@ -10,6 +11,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
+use super::search::Matched;
 use crate::refusal::Refusal;
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
@@ -42,6 +44,7 @@ pub(super) enum Request {
     Lookup(PutKey, Reply<Option<Scheduled>>),
     List(Listed, Option<Handle>, usize, Reply<Vec<DelayedPut>>),
     Read(Handle, Reply<Option<Bytes>>),
+    Match(JobSelector, Vec<DelayedPut>, Reply<Vec<Matched>>),
 }
 
 impl Request {
@@ -70,6 +73,7 @@ impl Request {
             Self::Cancel(_, reply) => !reply.is_closed(),
             Self::Lookup(_, reply) => !reply.is_closed(),
             Self::List(.., reply) => !reply.is_closed(),
+            Self::Match(.., reply) => !reply.is_closed(),
             Self::Read(_, reply) => !reply.is_closed(),
         }
     }
@@ -83,6 +87,7 @@ impl Request {
             Self::Cancel(_, reply) => drop(reply.send(Err(refusal))),
             Self::Lookup(_, reply) => drop(reply.send(Err(refusal))),
             Self::List(.., reply) => drop(reply.send(Err(refusal))),
+            Self::Match(.., reply) => drop(reply.send(Err(refusal))),
             Self::Read(_, reply) => drop(reply.send(Err(refusal))),
         }
     }

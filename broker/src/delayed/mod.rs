@@ -13,6 +13,7 @@ mod listing;
 mod mailbox;
 mod releaser;
 mod scheduler;
+mod search;
 #[cfg(test)]
 mod tests;
 

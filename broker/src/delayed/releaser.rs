@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::context::Context;
 use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Report, Request};
+use super::search;
 use crate::refusal::Refusal;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -158,6 +159,9 @@ impl Releaser {
                 Request::Name { name, action, reply, .. } => drop(reply.send(self.find(&name, action).await)),
                 Request::List(listed, after, limit, reply) => drop(reply.send(self.list(listed, after, limit).await)),
                 Request::Read(handle, reply) => drop(reply.send(self.schedule.read(handle).await.map_err(Refusal::from))),
+                Request::Match(selector, puts, reply) => {
+                    drop(reply.send(search::read_matches(&self.context, &self.schedule, &selector, puts).await));
+                }
                 Request::Lookup(key, reply) => lookups.push((key, reply)),
             }
         }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
+use hqueue_json::JobSelector;
 use hqueue_protocol::names::QueueName;
 use hqueue_storage::HistoryTable;
 use hqueue_storage::delayed::{Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Recurrence, Scheduled};
@@ -18,6 +20,7 @@ use super::history::{PutHistory, number_of};
 use super::listing;
 use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Request};
 use super::releaser::Releaser;
+use super::search::{self, Matched, Round};
 use crate::cluster::Ownership;
 use crate::memory::ReleaseBudget;
 use crate::refusal::Refusal;
@@ -131,6 +134,19 @@ impl Scheduler {
         answer(self.request(handle.partition(), |reply| Request::Cancel(handle, reply))).await
     }
 
+    /// Cancels puts in as few writes as possible, and returns the number of messages that were still pending.
+    pub async fn cancel_many(&self, handles: Vec<Handle>) -> Result<u64, Refusal> {
+        let request = |handle: Handle| self.request(handle.partition(), |reply| Request::Cancel(handle, reply));
+        let replies: Vec<_> = handles.into_iter().map(request).collect();
+        let mut cancelled = 0;
+        for reply in replies {
+            if let Cancellation::Cancelled(messages) = answer(reply).await? {
+                cancelled += u64::from(messages);
+            }
+        }
+        Ok(cancelled)
+    }
+
     /// Acts on the put that has this name in a partition, which was chosen `among` so many.
     pub async fn visit(&self, partition: i16, name: PutName, action: NameAction, among: i16) -> Result<Found, Refusal> {
         answer(self.request(partition, |reply| Request::Name { name, action, among, reply })).await
@@ -178,6 +194,24 @@ impl Scheduler {
     ) -> Result<Vec<DelayedPut>, Refusal> {
         let read = |partition, after, count| answer(self.request(partition, |reply| Request::List(listed, after, count, reply)));
         listing::page(partitions, after, limit, read).await
+    }
+
+    /// Examines a bounded number of the puts after `after`. Returns the matches in any order, and where to continue.
+    pub async fn search(
+        &self,
+        listed: Listed,
+        partitions: Vec<i16>,
+        after: Option<Handle>,
+        selector: &JobSelector,
+    ) -> Result<(Vec<Matched>, Option<Handle>), Refusal> {
+        let puts = self.list(listed, partitions, after, search::ROUND_PUTS).await?;
+        let Round { mut matched, unread, cursor } = Round::plan(selector, puts);
+        let read = |(partition, puts)| answer(self.request(partition, |reply| Request::Match(selector.clone(), puts, reply)));
+        let mut reads = stream::iter(unread).map(read).buffer_unordered(CONCURRENT_PARTITIONS);
+        while let Some(found) = reads.next().await {
+            matched.extend(found?);
+        }
+        Ok((matched, cursor))
     }
 
     /// Deletes all pending puts. In a shared store, no partition may have an owner.

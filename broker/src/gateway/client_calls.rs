@@ -22,7 +22,7 @@ macro_rules! handlers {
     };
     ($(
         $name:ident($args:tt: $ty:ident) $(-> $service:ident.$handler:ident)? $([$($flag:ident),*])?
-            => $rule:expr $(, audit $details:expr)?;
+            => $rule:expr $(, audit $details:expr)? $(=> named $audit_name:expr)?;
     )*) => {
         fn from_table(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> ReplyFuture {
             $(handlers!(@row (api, caller, method, call) $name [$($($flag),*)?] $($service.$handler)?);)*

@@ -44,6 +44,8 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
     }
     answer! {
         calls::AwaitMessages => poller.await_local,
+        calls::CancelOwnedPuts => delayed_jobs.cancel_local,
+        calls::CommandJobs => selected_jobs.command_local,
         calls::CountWaits => resumes.count_waits,
         calls::FindFormerLetters => messages.find_former_letters,
         calls::FindPassed => registrations.find_passed,
@@ -59,11 +61,12 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ReadOutlines => status.outlines_local,
         calls::ReadSighting => censuses.sighting_local,
         calls::ReadTaskHistory => figures.task_history_local,
+        calls::ReadTrends => status.trends_local,
         calls::ReadUsage => figures.usage_local,
         calls::RemoveAccepted => messages.remove_accepted,
-        calls::ResumeOwnedKey => resumes.resume_key_local,
+        calls::ResumeOwnedKey => selected_jobs.resume_key_local,
         calls::SeekPart => seeks.seek_part,
-        calls::SkipOwnedKey => key_skips.skip_local,
+        calls::SkipOwnedKey => selected_jobs.skip_key_local,
     }
     handle! {
         calls::AddDeadLetters => messages.add_dead_letters,
@@ -72,6 +75,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ForwardedUnsubscribe => registrations.unsubscribe_local,
         calls::Overview => status.overview_local,
         calls::PartialStatus => status.partial_local,
+        calls::SearchDelayed => delayed_jobs.search_local,
         rpc::EnableQueue => queues.enable_local,
         rpc::DisableQueue => queues.disable_local,
         rpc::TruncateQueue => queues.truncate_local,

@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use hqueue_json::JobSelector;
 use hqueue_metadata::{FormerTopics, PassedMessages};
-use hqueue_protocol::generated::{TClusterStatus, TDelayedPut, TQueueStatus};
+use hqueue_protocol::generated::{TClusterStatus, TDelayedPage, TDelayedPut, TQueueStatus};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{self, Method};
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,7 @@ use super::json_call::{JsonArgs, Question};
 use super::registration_args::RegistrationArgs;
 use crate::catalog::letter_format::Removal;
 use crate::delayed::NameAction;
-use crate::subscription::{Attempt, AttemptFilter, Evidence, Interrupted, Jobs};
+use crate::subscription::{Attempt, AttemptFilter, Evidence, FoundJobs, Interrupted, Trend};
 
 macro_rules! questions {
     ($($(#[$doc:meta])* $question:ident = $name:literal -> $answer:ty;)*) => { $(
@@ -46,6 +47,9 @@ macro_rules! methods {
 
 questions! {
     AwaitMessages = "awaitMessages" -> Vec<i16>;
+    /// The answer is the number of messages that were still pending.
+    CancelOwnedPuts = "cancelOwnedPuts" -> u64;
+    CommandJobs = "commandJobs" -> Affected;
     CountWaits = "countWaits" -> u64;
     FindFormerLetters = "findFormerLetters" -> Vec<FormerLetter>;
     FindPassed = "findPassed" -> Option<PassedMessages>;
@@ -55,12 +59,14 @@ questions! {
     ReadDelayed = "readDelayed" -> DelayedMessages;
     ReadEvidence = "readEvidence" -> Option<Evidence>;
     ReadHistory = "readHistory" -> Vec<Sample>;
-    ReadJobs = "readJobs" -> Jobs;
+    ReadJobs = "readJobs" -> FoundJobs;
     ReadLag = "readLag" -> BTreeMap<i16, PartitionLag>;
     /// The answer leaves out the subscribers that are active, have caught up and have no problem.
     ReadOutlines = "readOutlines" -> Vec<(String, Outline)>;
     ReadSighting = "readSighting" -> Sighting;
     ReadTaskHistory = "readTaskHistory" -> Vec<TaskSamples>;
+    /// The answer is by queue and subscriber, and leaves out those with nothing to report.
+    ReadTrends = "readTrends" -> Vec<((String, String), Trend)>;
     ReadUsage = "readUsage" -> Usage;
     RemoveAccepted = "removeAccepted" -> ();
     /// The answer is the number of partitions in which the key was waiting.
@@ -83,6 +89,8 @@ methods! {
     Overview = "overview" (rpc::ClusterStatusArgs) -> TClusterStatus;
     /// Like `queueStatus`, but lists only these subscribers.
     PartialStatus = "partialStatus" (JsonArgs<Shown>) -> TQueueStatus;
+    /// Examines the next delayed puts of the broker's partitions. The cursor is the last one that it has examined.
+    SearchDelayed = "searchDelayed" (JsonArgs<DelayedSearch>) -> TDelayedPage;
     /// The result is the messages in stored form, followed by a summary as JSON.
     SearchMessages = "searchMessages" (JsonArgs<Search>) -> Vec<Vec<u8>>;
     /// The result is the pending put, or empty.
@@ -250,7 +258,56 @@ pub struct ReadJobs {
     pub queue: String,
     pub subscriber: String,
     pub limit: usize,
-    pub topic: Option<Vec<u8>>,
+    /// A broker before 0.1.4 ignores the topic, and one before 0.1.5 the key.
+    #[serde(flatten)]
+    pub selector: JobSelector,
+    /// Also count the jobs, and list those that are queued. A broker before 0.1.5 ignores this.
+    #[serde(default)]
+    pub with_backlog: bool,
+}
+
+/// One broker's part of `skipJobs` or `resumeJobs`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CommandJobs {
+    pub queue: String,
+    pub subscriber: String,
+    pub selector: JobSelector,
+    pub command: JobCommand,
+    pub partitions: Vec<i16>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JobCommand {
+    Count,
+    Skip,
+    Resume,
+}
+
+/// The result of a [`JobCommand`].
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Affected {
+    /// The jobs that were counted or skipped, or the waits that were ended.
+    pub count: u64,
+    /// How many of these jobs are not stored as dead letters yet.
+    pub remaining: u64,
+    pub is_lower_bound: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DelayedSearch {
+    pub queue: String,
+    pub selector: JobSelector,
+    pub only_schedules: bool,
+    /// A handle, or empty to start with the first put.
+    pub after: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CancelOwnedPuts {
+    pub queue: String,
+    pub partition: i16,
+    pub handles: Vec<String>,
 }
 
 /// The lag in each partition of one subscriber, or of all together.
@@ -312,6 +369,9 @@ impl Sighting {
         Self { accepted_ago, has_waiting: true, partitions: 0 }
     }
 }
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadTrends {}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReadUsage {}

@@ -63,8 +63,14 @@ pub async fn ask<Q: Question>(peer: &Peer, question: Q) -> Result<Option<Q::Answ
 
 /// The answers of the other brokers, and a warning for each that gave none.
 pub async fn ask_all<Q: Question>(router: &Router, question: Q) -> (Vec<Q::Answer>, Vec<String>) {
-    let (mut answers, mut warnings) = (Vec::new(), Vec::new());
-    for (broker, reply) in router.broadcast::<JsonCall<Q>>(&JsonArgs(question), BROADCAST_TIMEOUT).await {
+    ask_all_within(router, question, BROADCAST_TIMEOUT).await
+}
+
+/// Like [`ask_all`], for a question that can take longer.
+pub async fn ask_all_within<Q: Question>(router: &Router, question: Q, timeout: Duration) -> (Vec<Q::Answer>, Vec<String>) {
+    let mut answers = Vec::new();
+    let mut warnings = Vec::new();
+    for (broker, reply) in router.broadcast::<JsonCall<Q>>(&JsonArgs(question), timeout).await {
         match reply.and_then(|json| serde_json::from_str(&json).map_err(Refusal::failed)) {
             Ok(answer) => answers.push(answer),
             Err(refusal) => warnings.push(format!("the figures of {broker} are missing: {refusal}")),

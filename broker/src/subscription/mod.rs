@@ -49,6 +49,7 @@
 mod checkpoint;
 mod digest;
 mod endpoint;
+mod findings;
 mod flow;
 mod gate;
 mod health;
@@ -66,6 +67,7 @@ mod status;
 #[expect(clippy::module_inception, reason = "the file is named after its type")]
 mod subscription;
 mod transport;
+mod trend;
 mod worker;
 
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
@@ -81,8 +83,8 @@ pub use parts::{BrokerParts, QueueParts};
 pub use records::{FailureRows, Janitor, RecordTable};
 pub use repair::clear_damaged_records;
 pub use report::{
-    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, Failures, InFlightCall, Job, Jobs, LogEntry,
-    Mover, Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
+    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, Failures, FoundJobs, InFlightCall, Job, Jobs,
+    LogEntry, Mover, Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
 };
 pub use report::{AttemptCursor, Doubt, Journal, MAX_TASK_ROWS, StoredPast, TaskRow, keep_newest};
 pub use resumes::ResumeVia;
@@ -91,8 +93,9 @@ pub use subscription::{Subscription, TASK_SUBSCRIBER, is_for_workers};
 pub use transport::{
     AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder, Worker,
 };
+pub use trend::Trend;
 pub use worker::{
-    Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SeekPlan, SkippedKey,
-    SubscriptionWorker, Unfinished, Uninterrupted, Unreplayable, Unskippable, Workload, count_due, expiry, forecast, lag,
-    list_jobs,
+    Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SeekPlan, Selected,
+    SkippedKey, SubscriptionWorker, TaskWorkload, Unfinished, Uninterrupted, Unreplayable,
+    Unskippable, Workload, expiry, forecast, lag, list_jobs, prepare_workload,
 };

@@ -35,7 +35,7 @@ pub(crate) struct Attempts {
     #[arg(long, alias = "webhook-id", value_name = "ID")]
     id: Option<String>,
     /// List only attempts that did not succeed and whose first message has this topic.
-    #[arg(long, value_name = "TOPIC")]
+    #[arg(long, visible_alias = "task", value_name = "TOPIC")]
     topic: Option<OsString>,
     /// Print the stack traces that the consumers sent, after the list.
     #[arg(long)]

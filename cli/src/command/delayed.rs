@@ -1,21 +1,27 @@
 //! `hqueue delayed`
 
 use std::collections::HashSet;
-use std::ffi::OsString;
 use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
 use hqueue::{DelayedPut, ErrorCode, HQueue};
 use hqueue_json::definition::is_schedule;
-use hqueue_json::{escaped, rfc3339};
+use hqueue_json::{CancelledJobs, escaped, rfc3339};
 use hqueue_protocol::generated::TDelayedPut;
-use hqueue_protocol::rpc::{FindNamed, FindNamedArgs, ListDelayed, ListDelayedArgs, ListSchedules, ListSchedulesArgs};
+use hqueue_protocol::rpc::{
+    CancelDelayedJobs, CancelDelayedJobsArgs, FindNamed, FindNamedArgs, ListDelayed, ListDelayedArgs, ListSchedules,
+    ListSchedulesArgs, SelectDelayed, SelectDelayedArgs,
+};
 use hqueue_protocol::{JobId, duration};
 use hqueue_storage::delayed::Handle;
 
+use super::selector::{SelectorFlags, counted, unsupported};
+use crate::confirm::Confirm;
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
+use crate::output::print_json;
 use crate::stderr::{note, say};
+use crate::stdout::stdout;
 use crate::{progress, values};
 
 const PAGE: u16 = 2000;
@@ -25,6 +31,9 @@ const PAGE: u16 = 2000;
 /// `list` prints HANDLE, DUE TIME, PARTITION, MESSAGES, BYTES and TOPIC of each pending put, earliest first. A named put also has its
 /// NAME, KEY and SCHEDULE. `cancel` fails for a put that was already released or cancelled. To delay a message, use `put --delay` or
 /// `put --deliver-at`.
+///
+/// With --topic or --key, `cancel` counts the matching messages and asks before it deletes them. It keeps schedules, and puts that also
+/// have other messages.
 #[derive(Args, Debug)]
 pub(crate) struct Delayed {
     #[arg(value_enum)]
@@ -32,24 +41,26 @@ pub(crate) struct Delayed {
     #[arg(value_parser = values::queue)]
     queue: String,
     /// For cancel: the handles that put or list printed, which are the ids of delayed jobs.
-    #[arg(value_parser = handle)]
+    #[arg(value_parser = handle, conflicts_with_all = ["topic", "key"])]
     handles: Vec<String>,
     /// With list, print at most this many puts instead of all.
     #[arg(long, value_name = "N", conflicts_with = "handles", value_parser = values::number::<usize>(0, values::UNLIMITED, ""))]
     limit: Option<usize>,
     /// List or cancel the put that has this name.
     ///
-    /// Cancel a schedule this way, because its handle changes with every occurrence.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["handles", "schedules"])]
+    /// Cancel a schedule this way, because its handle changes with every occurrence. If the put has a key, give --key too.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["handles", "schedules", "topic"])]
     name: Option<String>,
-    /// Look for the name among the puts with this key.
-    ///
-    /// By default, it is the name of a put without a key.
-    #[arg(long, value_name = "K", requires = "name")]
-    key: Option<OsString>,
+    #[command(flatten)]
+    selector: SelectorFlags,
     /// With list, print only schedules.
     #[arg(long, conflicts_with = "handles")]
     schedules: bool,
+    /// With cancel, count what --topic and --key select, and change nothing.
+    #[arg(long, conflicts_with_all = ["handles", "name"])]
+    dry_run: bool,
+    #[command(flatten)]
+    confirm: Confirm,
     #[command(flatten)]
     connection: Connection,
 }
@@ -67,17 +78,23 @@ impl Delayed {
         if let Some(name) = &self.name {
             return self.run_named(name).await;
         }
+        let selects = !self.selector.read().selects_all();
         match (self.action, self.handles.is_empty()) {
+            (Action::List, _) if self.dry_run => Err(Failure::usage("--dry-run applies only to cancel")),
             (Action::List, true) => self.list().await,
+            (Action::List, false) => Err(Failure::usage("list takes no handles")),
             (Action::Cancel, false) => self.cancel().await,
-            (Action::List, false) => Err(Failure::Usage("list takes no handles".to_owned())),
-            (Action::Cancel, true) => Err(Failure::Usage("cancel needs the handle of a delayed put, or --name".to_owned())),
+            (Action::Cancel, true) if selects => self.cancel_selected().await,
+            (Action::Cancel, true) => {
+                Err(Failure::usage("cancel needs the handle of a delayed put, or --name, --topic or --key"))
+            }
         }
     }
 
     async fn run_named(&self, name: &str) -> Result<(), Failure> {
         let hqueue = self.connection.open().await?;
-        let key = self.key.as_ref().map(|key| key.as_encoded_bytes());
+        let selector = self.selector.read();
+        let key = selector.key.as_deref();
         let args = FindNamedArgs {
             queue_name: self.queue.clone().into(),
             name: name.to_owned(),
@@ -102,26 +119,96 @@ impl Delayed {
 
     async fn list(self) -> Result<(), Failure> {
         let hqueue = self.connection.open().await?;
-        let mut args = ListDelayedArgs { queue_name: self.queue.into(), after_handle: String::new(), limit: PAGE.into() };
+        let mut cursor = String::new();
         let mut printed = HashSet::new();
         let mut remaining = self.limit.unwrap_or(usize::MAX);
         loop {
-            let mut page = if self.schedules {
-                let ListDelayedArgs { queue_name, after_handle, limit } = args.clone();
-                let args = ListSchedulesArgs { queue_name, after_handle, limit };
-                hqueue.admin().call_named::<ListSchedules>(&args).await?
-            } else {
-                hqueue.admin().call::<ListDelayed>(&args).await?
-            };
-            let next = page.get(usize::from(PAGE) - 1).and_then(|last| last.handle.clone());
+            let (mut page, next) = self.page(&hqueue, cursor, remaining).await?;
             // A schedule that comes due meanwhile moves to a later page.
             page.retain(|put| !is_schedule(put) || put.name.is_none() || printed.insert((put.name.clone(), put.key.clone())));
             page.truncate(remaining);
             remaining -= page.len();
             print_page(self.connection.format, page)?;
             let Some(next) = next.filter(|_| remaining > 0) else { return Ok(()) };
-            args.after_handle = next;
+            cursor = next;
         }
+    }
+
+    /// Returns the next puts, and the cursor of the page after them. A search stops once it has found `wanted` puts.
+    async fn page(&self, hqueue: &HQueue, cursor: String, wanted: usize) -> Result<(Vec<TDelayedPut>, Option<String>), Failure> {
+        let admin = hqueue.admin();
+        let queue_name = self.queue.clone().into();
+        let selector = &self.selector.read();
+        if !selector.selects_all() {
+            let limit = u16::try_from(wanted).unwrap_or(PAGE).clamp(1, PAGE).into();
+            let args = SelectDelayedArgs { queue_name, selector: selector.into(), only_schedules: self.schedules, cursor, limit };
+            let page = admin.call_if_supported::<SelectDelayed>(&args).await?.ok_or_else(unsupported)?;
+            return Ok((page.puts.unwrap_or_default(), page.cursor));
+        }
+        let limit = PAGE.into();
+        let puts = if self.schedules {
+            admin.call_named::<ListSchedules>(&ListSchedulesArgs { queue_name, after_handle: cursor, limit }).await?
+        } else {
+            admin.call::<ListDelayed>(&ListDelayedArgs { queue_name, after_handle: cursor, limit }).await?
+        };
+        let next = puts.get(usize::from(PAGE) - 1).and_then(|last| last.handle.clone());
+        Ok((puts, next))
+    }
+
+    async fn cancel_selected(self) -> Result<(), Failure> {
+        if self.schedules || self.limit.is_some() {
+            return Err(Failure::usage("--schedules and --limit apply only to list; cancel a schedule with --name"));
+        }
+        let hqueue = self.connection.open().await?;
+        let describe = |count| format!("{} {}", counted(count, true, "delayed message"), self.selector.read());
+        let asks = !self.dry_run && !self.confirm.is_given();
+        let mut total = self.sweep(&hqueue, self.dry_run || asks).await?;
+        if asks && total.messages > 0 {
+            self.confirm.ask(&format!("permanently deletes {} in queue {}", describe(total.messages), self.queue))?;
+            total = self.sweep(&hqueue, false).await?;
+        }
+        if self.connection.is_json() {
+            print_json(&total)?;
+        } else if self.dry_run {
+            writeln!(stdout(), "would cancel {}", describe(total.messages))?;
+        } else {
+            say(format_args!("cancelled {}", describe(total.messages)));
+        }
+        if total.schedules > 0 {
+            note(format_args!(
+                "this keeps {}: cancel a schedule with --name",
+                counted(total.schedules, true, "matching schedule")
+            ));
+        }
+        if total.mixed > 0 {
+            let kept = counted(total.mixed, true, "matching message");
+            note(format_args!("this keeps {kept} in puts that also have other messages: cancel such a put by its handle"));
+        }
+        Ok(())
+    }
+
+    /// Cancels or counts the selected messages, in as many requests as that takes.
+    async fn sweep(&self, hqueue: &HQueue, dry_run: bool) -> Result<CancelledJobs, Failure> {
+        let selector = (&self.selector.read()).into();
+        let mut args = CancelDelayedJobsArgs { queue_name: self.queue.clone().into(), selector, cursor: String::new(), dry_run };
+        let bar = progress::messages(None, if dry_run { "found" } else { "cancelled" });
+        let mut total = CancelledJobs::default();
+        loop {
+            let step = hqueue.admin().call_if_supported::<CancelDelayedJobs>(&args).await;
+            if step.is_err() && !dry_run && total.messages > 0 {
+                bar.finish_and_clear();
+                say(format_args!("at least {} cancelled: repeat the command for the rest", total.messages));
+            }
+            let step = CancelledJobs::from(step?.ok_or_else(unsupported)?);
+            total.messages += step.messages;
+            total.schedules += step.schedules;
+            total.mixed += step.mixed;
+            bar.set_position(total.messages.unsigned_abs());
+            let Some(cursor) = step.cursor else { break };
+            args.cursor = cursor;
+        }
+        bar.finish_and_clear();
+        Ok(total)
     }
 
     /// A put that is no longer pending does not keep the others from being cancelled.

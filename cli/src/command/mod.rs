@@ -46,6 +46,7 @@ mod resume;
 mod scan;
 mod security_flags;
 mod seek;
+mod selector;
 mod serving;
 mod set_subscriber;
 pub(crate) mod shell;

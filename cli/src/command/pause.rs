@@ -22,7 +22,7 @@ pub(crate) struct Pause {
     /// Pause only this topic or task. Repeat it for several.
     ///
     /// Its messages wait, and so do those that are ordered after them, until `unpause --topic`.
-    #[arg(long = "topic", value_name = "TOPIC", value_parser = values::topic())]
+    #[arg(long = "topic", visible_alias = "task", value_name = "TOPIC", value_parser = values::topic())]
     topics: Vec<OsString>,
     #[command(flatten)]
     connection: Connection,

@@ -1,11 +1,12 @@
 //! `hqueue resume`
 
-use std::ffi::OsString;
-
 use clap::Args;
-use hqueue::Placed;
+use hqueue::{Admin, Placed};
+use hqueue_json::JobSelector;
+use hqueue_protocol::rpc::{ResumeJobs, ResumeJobsArgs};
 
 use super::message_argument::{IdOrJob, locate};
+use super::selector::{SelectorFlags, counted, unsupported};
 use super::unpause::note_paused_topics;
 use crate::confirm::done;
 use crate::connection::Connection;
@@ -15,26 +16,24 @@ use crate::values;
 
 /// Resume delivery to a subscriber, end all its waits, and retry a blocking message from attempt 0. Partitions that are offline follow when they return.
 ///
-/// To end only a pause, use `unpause`.
+/// With --topic or --key, it ends only the waits of those messages, and leaves a pause in place. An empty key selects the messages that
+/// have none. To end only a pause, use `unpause`.
 #[derive(Args, Debug)]
 pub(crate) struct Resume {
     #[arg(value_parser = values::queue)]
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// End only the wait of this key, and leave a pause in place.
-    ///
-    /// The subscriber must have --ordering key. An empty key selects the messages that have none.
-    #[arg(long, value_name = "KEY")]
-    key: Option<OsString>,
+    #[command(flatten)]
+    selector: SelectorFlags,
     /// The partition of the message that --id names.
-    #[arg(long, value_name = "N", value_parser = values::partition, requires = "id", conflicts_with = "key")]
+    #[arg(long, value_name = "N", value_parser = values::partition, requires = "id", conflicts_with_all = ["topic", "key"])]
     partition: Option<i16>,
     /// End only the wait of this message, and leave a pause in place.
     ///
     /// It takes a job id, or a message id with --partition. `jobs` lists the waiting messages.
     /// It does not overtake a message that it is ordered after.
-    #[arg(long, value_name = "ID", conflicts_with = "key")]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["topic", "key"])]
     id: Option<IdOrJob>,
     #[command(flatten)]
     connection: Connection,
@@ -45,25 +44,39 @@ impl Resume {
         let Self { queue, subscriber, .. } = &self;
         let job = self.id.as_ref().map(|id| id.in_partition(self.partition)).transpose()?;
         let admin = self.connection.open().await?.admin();
-        let ended = if let Some(key) = &self.key {
-            admin.resume_key(queue, subscriber, key.as_encoded_bytes()).await?
+        let selector = self.selector.read();
+        let (waits, is_exact) = if !selector.selects_all() {
+            self.resume_selected(&admin, &selector).await?
         } else if let Some(job) = &job {
             let Placed { partition, id } = locate(&admin, queue, job).await?;
-            admin.resume_message(queue, subscriber, partition, id).await?
+            let ended = admin.resume_message(queue, subscriber, partition, id).await?;
+            (ended.waits, ended.is_exact)
         } else {
             let ended = admin.end_waits(queue, subscriber).await?;
             done(format_args!("resumed subscriber {subscriber} of queue {queue}"));
-            ended
+            (ended.waits, ended.is_exact)
         };
-        let bound = if ended.is_exact { "" } else { "at least " };
-        match ended.waits {
-            0 if self.key.is_some() => say("the key was not waiting"),
+        match waits {
+            0 if selector.topic.is_some() => say(format_args!("no wait {selector} was ended")),
+            0 if selector.key.is_some() => say("the key was not waiting"),
             0 if self.id.is_some() => say("the message has no wait of its own: `explain` shows where it stands"),
             0 => {}
-            1 => say(format_args!("ended {bound}1 wait")),
-            waits => say(format_args!("ended {bound}{waits} waits")),
+            waits => say(format_args!("ended {}", counted(waits, is_exact, "wait"))),
         }
         note_paused_topics(&admin, queue, subscriber).await;
         Ok(())
+    }
+
+    /// Returns the number of waits that were ended, and whether it is exact.
+    async fn resume_selected(&self, admin: &Admin, selector: &JobSelector) -> Result<(i64, bool), Failure> {
+        let Self { queue, subscriber, .. } = self;
+        let args =
+            ResumeJobsArgs { queue_name: queue.clone().into(), subscriber: subscriber.clone().into(), selector: selector.into() };
+        if let Some(ended) = admin.call_if_supported::<ResumeJobs>(&args).await? {
+            return Ok((ended.waits.unwrap_or_default(), ended.exact == Some(true)));
+        }
+        // A broker of 0.1.4 can resume a whole key.
+        let ended = admin.resume_key(queue, subscriber, selector.only_key().ok_or_else(unsupported)?).await?;
+        Ok((ended.waits, ended.is_exact))
     }
 }

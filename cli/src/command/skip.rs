@@ -1,27 +1,33 @@
 //! `hqueue skip`
 
-use std::ffi::OsString;
 use std::io::Write;
 
 use clap::{ArgGroup, Args};
 use hqueue::{Admin, InterruptTarget, Interrupted, MessageId, Placed};
+use hqueue_json::{JobSelector, SkippedJobs};
+use hqueue_protocol::generated::TSkippedJobs;
+use hqueue_protocol::rpc::{SkipJobs, SkipJobsArgs, SkipKey, SkipKeyArgs};
 use serde_json::json;
 
 use super::message_argument::{IdOrJob, locate};
+use super::selector::{SelectorFlags, as_flags, counted, unsupported};
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{escaped, print_json};
-use crate::stderr::say;
+use crate::output::print_json;
+use crate::stderr::{note, say};
 use crate::stdout::stdout;
 use crate::values;
 
-/// Dead-letter the message that blocks a partition, a running job, or the whole backlog of a key.
+/// Dead-letter the message that blocks a partition, a running job, or the whole backlog of a task or key.
 ///
 /// With --partition, it takes the oldest message that has failed, is waiting for a retry or is of an unknown task, and fails if there is
 /// none. No other message is skipped or replayed. `dlq redrive` delivers skipped messages again.
+///
+/// With --topic or --key, it takes all matching messages that are unfinished now, in every partition. Later ones are delivered as usual,
+/// and so are delayed ones, which `delayed cancel` deletes. An empty key selects the messages that have none.
 #[derive(Args, Debug)]
-#[command(group(ArgGroup::new("target").args(["id", "key"]).multiple(true)))]
+#[command(group(ArgGroup::new("target").args(["id", "topic", "key"]).multiple(true)))]
 pub(crate) struct Skip {
     #[arg(value_parser = values::queue)]
     queue: String,
@@ -29,23 +35,21 @@ pub(crate) struct Skip {
     subscriber: String,
     /// Skip the blocking message of this partition, which `status` names.
     #[arg(long, value_name = "N", value_parser = values::partition, required_unless_present = "target")]
+    #[arg(conflicts_with_all = ["topic", "key"])]
     partition: Option<i16>,
     /// Skip only if this is the blocking message.
     ///
     /// That makes the command safe to repeat. By default, a repeat can skip the next failing message too. It takes a job id,
     /// or a message id with --partition.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["topic", "key"])]
     id: Option<IdOrJob>,
-    /// Skip all unfinished messages that this key has now, in every partition.
-    ///
-    /// The subscriber must have --ordering key. Later messages of the key are delivered as usual. An empty key selects the messages
-    /// that have none.
-    #[arg(long, value_name = "KEY", conflicts_with_all = ["partition", "id"])]
-    key: Option<OsString>,
+    #[command(flatten)]
+    selector: SelectorFlags,
     /// Also cancel the handlers that are running the messages of --id or --key.
     ///
-    /// With this flag, --id may name any unfinished message. A job that finishes first does not become a dead letter.
-    #[arg(long, requires = "target")]
+    /// With this flag, --id may name any unfinished message, and --key needs --ordering key.
+    /// A job that finishes first does not become a dead letter.
+    #[arg(long, requires = "target", conflicts_with = "topic")]
     interrupt: bool,
     /// Print what would be skipped, and change nothing.
     #[arg(long)]
@@ -63,12 +67,19 @@ impl Skip {
         }
         let job = self.id.as_ref().map(|id| id.in_partition(self.partition)).transpose()?;
         let admin = self.connection.open().await?.admin();
-        match (self.key.as_ref().map(|key| key.as_encoded_bytes()), job) {
+        let selector = self.selector.read();
+        match (selector.only_key(), job) {
             (Some(key), _) if self.interrupt => {
-                self.interrupt(&admin, InterruptTarget::Key(key), |count| of_key(count, key)).await
+                let name = |count: u64| format!("{} {selector}", counted(count.cast_signed(), true, "message"));
+                self.interrupt(&admin, InterruptTarget::Key(key), name).await?;
+                // The command has succeeded by now, so a count that cannot be read is not an error.
+                if let Ok(left) = self.request(&admin, &selector, true).await {
+                    self.note_delayed(&selector, &left);
+                }
+                Ok(())
             }
-            (Some(key), _) => self.skip_key(&admin, key).await,
-            (None, Some(job)) => {
+            _ if !selector.selects_all() => self.skip_selected(&admin, &selector).await,
+            (_, Some(job)) => {
                 let Placed { partition, id } = locate(&admin, &self.queue, &job).await?;
                 if self.interrupt {
                     self.interrupt(&admin, InterruptTarget::Message(partition, id), |_| format!("message {id}")).await
@@ -76,7 +87,7 @@ impl Skip {
                     self.skip_message(&admin, partition, Some(id)).await
                 }
             }
-            (None, None) => self.skip_message(&admin, self.partition.unwrap_or_default(), None).await,
+            (_, None) => self.skip_message(&admin, self.partition.unwrap_or_default(), None).await,
         }
     }
 
@@ -93,7 +104,7 @@ impl Skip {
         let Interrupted { messages, running, remaining, .. } = result;
         if self.connection.is_json() {
             print_json(&json!({"messages": messages, "running": running, "remaining": remaining}))?;
-        } else if messages == 0 && self.key.is_some() {
+        } else if messages == 0 && self.id.is_none() {
             say("nothing to interrupt: the key has no unfinished messages");
         } else if messages == 0 {
             say(format_args!("nothing to interrupt: {} has finished, and `explain` shows how", name(1)));
@@ -129,30 +140,57 @@ impl Skip {
         Ok(())
     }
 
-    async fn skip_key(&self, admin: &Admin, key: &[u8]) -> Result<(), Failure> {
+    async fn skip_selected(&self, admin: &Admin, selector: &JobSelector) -> Result<(), Failure> {
         let Self { queue, subscriber, .. } = self;
-        let mut messages = admin.plan_skip_key(queue, subscriber, key).await?;
-        let mut remaining = messages;
-        if !self.dry_run && messages > 0 {
-            self.confirm.ask(&format!("dead-letters {} in queue {queue} for subscriber {subscriber}", of_key(messages, key)))?;
-            let skipped = admin.skip_key(queue, subscriber, key).await?;
-            messages = skipped.messages;
-            remaining = skipped.remaining;
+        let describe = |jobs: &TSkippedJobs| {
+            format!("{} {selector}", counted(jobs.messages.unwrap_or_default(), jobs.exact == Some(true), "message"))
+        };
+        // Jobs keep running while a topic is counted, so --yes skips it at once. For a key, the count also checks every partition.
+        let counts_first = !self.dry_run && (!self.confirm.is_given() || selector.topic.is_none());
+        let mut jobs = self.request(admin, selector, self.dry_run || counts_first).await?;
+        if counts_first && (jobs.messages != Some(0) || jobs.exact != Some(true)) {
+            self.confirm.ask(&format!("dead-letters {} in queue {queue} for subscriber {subscriber}", describe(&jobs)))?;
+            jobs = self.request(admin, selector, false).await?;
         }
+        let remaining = jobs.remaining.unwrap_or_default();
         if self.connection.is_json() {
-            print_json(&json!({"messages": messages, "remaining": remaining}))?;
+            print_json(&SkippedJobs::from(jobs.clone()))?;
         } else if self.dry_run {
-            writeln!(stdout(), "would dead-letter {}", of_key(messages, key))?;
+            writeln!(stdout(), "would dead-letter {}", describe(&jobs))?;
+        } else if jobs.exact != Some(true) {
+            say(format_args!("dead-lettering {}; --dry-run counts those that are left", describe(&jobs)));
         } else if remaining == 0 {
-            say(format_args!("dead-lettered {}", of_key(messages, key)));
+            say(format_args!("dead-lettered {}", describe(&jobs)));
         } else {
-            say(format_args!("dead-lettering {}, with {remaining} still to be stored", of_key(messages, key)));
+            say(format_args!("dead-lettering {}, with {remaining} still to be stored", describe(&jobs)));
         }
+        self.note_delayed(selector, &jobs);
         Ok(())
     }
-}
 
-fn of_key(messages: u64, key: &[u8]) -> String {
-    let noun = if messages == 1 { "message" } else { "messages" };
-    if key.is_empty() { format!("{messages} {noun} without a key") } else { format!("{messages} {noun} of key {}", escaped(key)) }
+    async fn request(&self, admin: &Admin, selector: &JobSelector, dry_run: bool) -> Result<TSkippedJobs, Failure> {
+        let queue_name = self.queue.clone().into();
+        let subscriber = self.subscriber.clone().into();
+        let args = SkipJobsArgs { queue_name, subscriber, selector: selector.into(), dry_run };
+        if let Some(jobs) = admin.call_if_supported::<SkipJobs>(&args).await? {
+            return Ok(jobs);
+        }
+        // A broker of 0.1.3 or 0.1.4 can skip a whole key, but cannot search the delayed messages.
+        let key = selector.only_key().ok_or_else(unsupported)?.to_vec();
+        let args = SkipKeyArgs { queue_name: args.queue_name, subscriber: args.subscriber, key, dry_run };
+        let skipped = admin.call_if_supported::<SkipKey>(&args).await?.ok_or_else(unsupported)?;
+        Ok(TSkippedJobs::new(skipped.messages, skipped.remaining, true, 0, false))
+    }
+
+    /// Delayed messages belong to the queue and not to one subscriber, so a skip leaves them.
+    fn note_delayed(&self, selector: &JobSelector, jobs: &TSkippedJobs) {
+        let left = match (jobs.delayed.unwrap_or_default(), jobs.delayed_exact == Some(true)) {
+            (0, true) => return,
+            (0, false) => "any delayed messages".to_owned(),
+            (count, is_exact) => counted(count, is_exact, "delayed message"),
+        };
+        let topic = if selector.only_key().is_some_and(<[u8]>::is_empty) { " --topic TOPIC" } else { "" };
+        let command = format!("hqueue delayed cancel {}{topic} {}", self.queue, as_flags(selector));
+        note(format_args!("{left} {selector} will still be delivered when due, unless you run `{command}`"));
+    }
 }

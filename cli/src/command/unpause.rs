@@ -22,7 +22,7 @@ pub(crate) struct Unpause {
     /// End the pause of this topic or task. Repeat it for several.
     ///
     /// Without this flag, paused topics stay paused.
-    #[arg(long = "topic", value_name = "TOPIC", value_parser = values::topic())]
+    #[arg(long = "topic", visible_alias = "task", value_name = "TOPIC", value_parser = values::topic())]
     topics: Vec<OsString>,
     #[command(flatten)]
     connection: Connection,

@@ -100,7 +100,7 @@ pub(crate) const ENTRIES: &[Entry] = &[
         destroys: false,
     },
     plain("import", Group::Messages, Scope::Everywhere, "import q1 messages.jsonl"),
-    plain("delayed", Group::Messages, Scope::Everywhere, "delayed list q1"),
+    Entry { destroys: true, ..plain("delayed", Group::Messages, Scope::Everywhere, "delayed cancel q1 --topic reminder") },
     plain("poll", Group::Messages, Scope::Everywhere, "poll q1 --name s1 --from earliest --max 100"),
     plain("subscribe", Group::Messages, Scope::Everywhere, "subscribe q1 --name s1 --from earliest"),
     Entry {

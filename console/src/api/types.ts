@@ -144,6 +144,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/cancel-delayed": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Cancel the delayed jobs of a topic or key, but no schedules */
+        post: operations["cancel_delayed_jobs"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/definition": {
         parameters: {
             query?: never;
@@ -695,6 +712,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/resume-jobs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** End the waits of a topic's or key's jobs, but not a pause */
+        post: operations["resume_jobs"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/subscribers/{subscriber}/resume-key": {
         parameters: {
             query?: never;
@@ -758,6 +792,23 @@ export interface paths {
         put?: never;
         /** Dead-letter the message that blocks a partition */
         post: operations["skip"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/skip-jobs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Dead-letter the unfinished jobs of a topic or key */
+        post: operations["skip_jobs"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1051,6 +1102,22 @@ export interface components {
             /** @description The stack trace that the consumer sent. */
             trace?: string | null;
         };
+        CancelledJobs: {
+            /** @description Present if the search is not complete. Repeat the request with it, and add up the counts. */
+            cursor?: string | null;
+            /** Format: int64 */
+            messages: number;
+            /**
+             * Format: int64
+             * @description Matching messages that are kept, because their put also has messages that do not match.
+             */
+            mixed: number;
+            /**
+             * Format: int64
+             * @description Matching schedules, which are kept.
+             */
+            schedules: number;
+        };
         /** @description How one queue, subscriber or schedule differs from its definition. */
         Change: {
             /** @description How messages can be lost, skipped, rejected or reordered. A change that has any needs confirmation. */
@@ -1322,7 +1389,7 @@ export interface components {
              * @description The attempt that is running or comes next.
              */
             attempt: number;
-            /** @description Absent if the job is running or blocked. */
+            /** @description Absent if the job is running, blocked or queued. */
             due_at?: string | null;
             error?: string | null;
             id: string;
@@ -1334,7 +1401,7 @@ export interface components {
             messages: number;
             /** Format: int32 */
             partition: number;
-            /** @description Why it waits: `retrying`, `deferred` or `blocked` */
+            /** @description Why it waits: `retrying`, `deferred`, `blocked` or `queued` */
             reason?: string | null;
             /** Format: int64 */
             running_ms?: number | null;
@@ -1375,9 +1442,19 @@ export interface components {
             warnings?: string[];
         };
         Jobs: {
+            /**
+             * Format: int64
+             * @description All unfinished jobs that match, whether or not they are listed.
+             */
+            matching?: number | null;
+            /** @description False if `matching` is a lower bound. */
+            matching_exact?: boolean | null;
+            more_queued?: boolean | null;
             /** @description The limit has cut that list short. */
             more_running: boolean;
             more_waiting: boolean;
+            /** @description Jobs that wait for their turn, roughly the oldest. This and the following fields need a topic or a key. */
+            queued?: components["schemas"]["Job"][] | null;
             /** @description The longest running come first. */
             running: components["schemas"]["Job"][];
             /** @description Those that are due next come first. Messages that have not been tried yet are not listed. */
@@ -1886,6 +1963,13 @@ export interface components {
             /** Format: int32 */
             partition: number;
         };
+        ResumedJobs: {
+            /**
+             * Format: int64
+             * @description The number of waits that have been ended so far.
+             */
+            waits: number;
+        };
         ResumedKey: {
             /**
              * Format: int64
@@ -1959,6 +2043,13 @@ export interface components {
             filter?: null | components["schemas"]["DeadLetterFilter"];
             ids?: components["schemas"]["DeadLetterId"][];
         };
+        /** @description Selects the jobs that match every field that is given. At least one is required. */
+        Selector: {
+            /** @description An empty key selects the jobs that have none. */
+            key?: string | null;
+            /** @description The topic, which is the name of the task. `task` is an alias. */
+            topic?: string | null;
+        };
         Session: {
             broker: string;
             /** @description `ACTION:QUEUE-GLOB[:SUBSCRIBER-GLOB]` */
@@ -1981,6 +2072,27 @@ export interface components {
             id: string;
             /** Format: int32 */
             partition: number;
+        };
+        SkippedJobs: {
+            /**
+             * Format: int64
+             * @description The matching delayed jobs, if there are any. They are not skipped.
+             */
+            delayed?: number | null;
+            /** @description Present if not all delayed jobs were searched. */
+            delayed_partial?: boolean | null;
+            /**
+             * Format: int64
+             * @description The unfinished jobs that matched.
+             */
+            messages: number;
+            /** @description Present if both counts are lower bounds. All matching jobs are skipped nevertheless. */
+            partial?: boolean | null;
+            /**
+             * Format: int64
+             * @description How many of them are not stored as dead letters yet.
+             */
+            remaining: number;
         };
         SkippedKey: {
             /**
@@ -2224,8 +2336,14 @@ export interface components {
              * @description The time that all attempts ran.
              */
             run_seconds: number;
+            /**
+             * Format: int64
+             * @description Jobs that the task's `expires` or `missed` has skipped.
+             */
+            skipped: number;
             /** @description Backslashes and unprintable bytes are escaped. Absent for the sum of the tasks that have no entry of their own. */
             topic?: string | null;
+            workload?: null | components["schemas"]["Workload"];
         };
         TopicList: {
             /** @description At least one. */
@@ -2258,7 +2376,7 @@ export interface components {
             /** @description Absent if it takes every topic. */
             tasks?: string[] | null;
         };
-        /** @description A subscriber's unfinished messages. The three counts add up to its lag. */
+        /** @description The unfinished messages of a subscriber or a task. A subscriber's three counts add up to its lag. */
         Workload: {
             /**
              * Format: int64
@@ -2297,6 +2415,7 @@ export type BlockedPartition = components['schemas']['BlockedPartition'];
 export type Broker = components['schemas']['Broker'];
 export type BrokerUsage = components['schemas']['BrokerUsage'];
 export type Call = components['schemas']['Call'];
+export type CancelledJobs = components['schemas']['CancelledJobs'];
 export type Change = components['schemas']['Change'];
 export type Checkpoint = components['schemas']['Checkpoint'];
 export type ClusterStatus = components['schemas']['ClusterStatus'];
@@ -2361,6 +2480,7 @@ export type Resend = components['schemas']['Resend'];
 export type Resent = components['schemas']['Resent'];
 export type ResumeKey = components['schemas']['ResumeKey'];
 export type ResumeMessage = components['schemas']['ResumeMessage'];
+export type ResumedJobs = components['schemas']['ResumedJobs'];
 export type ResumedKey = components['schemas']['ResumedKey'];
 export type ResumedMessage = components['schemas']['ResumedMessage'];
 export type Sample = components['schemas']['Sample'];
@@ -2368,10 +2488,12 @@ export type ScheduleName = components['schemas']['ScheduleName'];
 export type Seek = components['schemas']['Seek'];
 export type SeekPreview = components['schemas']['SeekPreview'];
 export type Selection = components['schemas']['Selection'];
+export type Selector = components['schemas']['Selector'];
 export type Session = components['schemas']['Session'];
 export type Skip = components['schemas']['Skip'];
 export type SkipKey = components['schemas']['SkipKey'];
 export type Skipped = components['schemas']['Skipped'];
+export type SkippedJobs = components['schemas']['SkippedJobs'];
 export type SkippedKey = components['schemas']['SkippedKey'];
 export type SkippedMessages = components['schemas']['SkippedMessages'];
 export type StatusProblem = components['schemas']['StatusProblem'];
@@ -2758,6 +2880,45 @@ export interface operations {
             };
         };
     };
+    cancel_delayed_jobs: {
+        parameters: {
+            query?: {
+                /** @description Count the jobs, and change nothing. */
+                dry_run?: boolean;
+                /** @description From the previous response. Keep the body the same. */
+                cursor?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Selector"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CancelledJobs"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     get_definition: {
         parameters: {
             query?: {
@@ -2841,7 +3002,9 @@ export interface operations {
                 schedules?: boolean;
                 /** @description Return only the put with this name, or 404 if none is pending. */
                 name?: string;
-                /** @description The key to which `name` belongs. */
+                /** @description List only the puts with a message of this topic or task. A page can then be short or empty although `more` is true. */
+                topic?: string;
+                /** @description The same for a key. With `name`, it is the key to which the name belongs. */
                 key?: string;
                 /** @description Takes the place of a key that is not UTF-8. */
                 key_base64?: string;
@@ -3958,8 +4121,10 @@ export interface operations {
             query?: {
                 /** @description The length of each list. */
                 limit?: number;
-                /** @description List only the jobs of this topic or task. */
+                /** @description List only the jobs of this topic or task, including queued ones, and count them. */
                 topic?: string;
+                /** @description The same for a key. It needs the `consume` grant. */
+                key?: string;
             };
             header?: never;
             path: {
@@ -4156,6 +4321,41 @@ export interface operations {
             };
         };
     };
+    resume_jobs: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Selector"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ResumedJobs"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     resume_key: {
         parameters: {
             query?: never;
@@ -4325,6 +4525,44 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Skipped"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    skip_jobs: {
+        parameters: {
+            query?: {
+                /** @description Report the consequences, and change nothing. */
+                dry_run?: boolean;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Selector"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SkippedJobs"];
                 };
             };
             /** @description An error */

@@ -1776,10 +1776,12 @@ pub struct TDelayedPut {
   pub every_ms: Option<i64>,
   /// The put's first message, if findNamed was asked for it.
   pub message: Option<TMessage>,
+  /// From selectDelayed: how many of its messages match.
+  pub matching: Option<i32>,
 }
 
 impl TDelayedPut {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(handle: F1, partition_i_d: F2, deliver_at_ms: F3, messages: F4, bytes: F5, topic: F6, name: F7, key: F8, cron: F9, time_zone: F10, every_ms: F11, message: F12) -> TDelayedPut where F1: Into<Option<String>>, F2: Into<Option<i16>>, F3: Into<Option<i64>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<String>>, F8: Into<Option<Vec<u8>>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<TMessage>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13>(handle: F1, partition_i_d: F2, deliver_at_ms: F3, messages: F4, bytes: F5, topic: F6, name: F7, key: F8, cron: F9, time_zone: F10, every_ms: F11, message: F12, matching: F13) -> TDelayedPut where F1: Into<Option<String>>, F2: Into<Option<i16>>, F3: Into<Option<i64>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<String>>, F8: Into<Option<Vec<u8>>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<TMessage>>, F13: Into<Option<i32>> {
     TDelayedPut {
       handle: handle.into(),
       partition_i_d: partition_i_d.into(),
@@ -1793,6 +1795,7 @@ impl TDelayedPut {
       time_zone: time_zone.into(),
       every_ms: every_ms.into(),
       message: message.into(),
+      matching: matching.into(),
     }
   }
 }
@@ -1812,6 +1815,7 @@ impl TSerializable for TDelayedPut {
     let mut f_10: Option<String> = None;
     let mut f_11: Option<i64> = None;
     let mut f_12: Option<TMessage> = None;
+    let mut f_13: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1867,6 +1871,10 @@ impl TSerializable for TDelayedPut {
           let val = TMessage::read_from_in_protocol(i_prot)?;
           f_12 = Some(val);
         },
+        13 => {
+          let val = i_prot.read_i32()?;
+          f_13 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1887,6 +1895,7 @@ impl TSerializable for TDelayedPut {
       time_zone: f_10,
       every_ms: f_11,
       message: f_12,
+      matching: f_13,
     };
     Ok(ret)
   }
@@ -1953,6 +1962,11 @@ impl TSerializable for TDelayedPut {
       fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.matching {
+      o_prot.write_field_begin(&TFieldIdentifier::new("matching", TType::I32, 13))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1973,6 +1987,7 @@ impl Default for TDelayedPut {
       time_zone: Some("".to_owned()),
       every_ms: Some(0),
       message: None,
+      matching: Some(0),
     }
   }
 }
@@ -7119,16 +7134,27 @@ pub struct TJobs {
   pub more_waiting: Option<bool>,
   /// Brokers whose jobs are missing.
   pub warnings: Option<Vec<String>>,
+  /// From selectJobs, like the fields below: jobs that wait for their turn, roughly the oldest. Their reason is queued.
+  pub queued: Option<Vec<TJob>>,
+  pub more_queued: Option<bool>,
+  /// All unfinished jobs that match, whether or not they are listed.
+  pub matching: Option<i64>,
+  /// False: matching is a lower bound.
+  pub matching_exact: Option<bool>,
 }
 
 impl TJobs {
-  pub fn new<F1, F2, F3, F4, F5>(running: F1, waiting: F2, more_running: F3, more_waiting: F4, warnings: F5) -> TJobs where F1: Into<Option<Vec<TJob>>>, F2: Into<Option<Vec<TJob>>>, F3: Into<Option<bool>>, F4: Into<Option<bool>>, F5: Into<Option<Vec<String>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(running: F1, waiting: F2, more_running: F3, more_waiting: F4, warnings: F5, queued: F6, more_queued: F7, matching: F8, matching_exact: F9) -> TJobs where F1: Into<Option<Vec<TJob>>>, F2: Into<Option<Vec<TJob>>>, F3: Into<Option<bool>>, F4: Into<Option<bool>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<Vec<TJob>>>, F7: Into<Option<bool>>, F8: Into<Option<i64>>, F9: Into<Option<bool>> {
     TJobs {
       running: running.into(),
       waiting: waiting.into(),
       more_running: more_running.into(),
       more_waiting: more_waiting.into(),
       warnings: warnings.into(),
+      queued: queued.into(),
+      more_queued: more_queued.into(),
+      matching: matching.into(),
+      matching_exact: matching_exact.into(),
     }
   }
 }
@@ -7141,6 +7167,10 @@ impl TSerializable for TJobs {
     let mut f_3: Option<bool> = Some(false);
     let mut f_4: Option<bool> = Some(false);
     let mut f_5: Option<Vec<String>> = Some(Vec::new());
+    let mut f_6: Option<Vec<TJob>> = None;
+    let mut f_7: Option<bool> = None;
+    let mut f_8: Option<i64> = None;
+    let mut f_9: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -7186,6 +7216,28 @@ impl TSerializable for TJobs {
           i_prot.read_list_end()?;
           f_5 = Some(val);
         },
+        6 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_57 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_57);
+          }
+          i_prot.read_list_end()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_bool()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_i64()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_bool()?;
+          f_9 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -7199,6 +7251,10 @@ impl TSerializable for TJobs {
       more_running: f_3,
       more_waiting: f_4,
       warnings: f_5,
+      queued: f_6,
+      more_queued: f_7,
+      matching: f_8,
+      matching_exact: f_9,
     };
     Ok(ret)
   }
@@ -7242,6 +7298,30 @@ impl TSerializable for TJobs {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.queued {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queued", TType::List, 6))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.more_queued {
+      o_prot.write_field_begin(&TFieldIdentifier::new("moreQueued", TType::Bool, 7))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.matching {
+      o_prot.write_field_begin(&TFieldIdentifier::new("matching", TType::I64, 8))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.matching_exact {
+      o_prot.write_field_begin(&TFieldIdentifier::new("matchingExact", TType::Bool, 9))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7255,6 +7335,420 @@ impl Default for TJobs {
       more_running: Some(false),
       more_waiting: Some(false),
       warnings: Some(Vec::new()),
+      queued: Some(Vec::new()),
+      more_queued: Some(false),
+      matching: Some(0),
+      matching_exact: Some(false),
+    }
+  }
+}
+
+//
+// TJobSelector
+//
+
+/// Selects the jobs that match every field that is set. At least one is required.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TJobSelector {
+  /// The topic, which is the name of the task.
+  pub topic: Option<Vec<u8>>,
+  /// An empty key selects the jobs that have none, or an invented one (hq-any-...).
+  pub key: Option<Vec<u8>>,
+}
+
+impl TJobSelector {
+  pub fn new<F1, F2>(topic: F1, key: F2) -> TJobSelector where F1: Into<Option<Vec<u8>>>, F2: Into<Option<Vec<u8>>> {
+    TJobSelector {
+      topic: topic.into(),
+      key: key.into(),
+    }
+  }
+}
+
+impl TSerializable for TJobSelector {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TJobSelector> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<u8>> = None;
+    let mut f_2: Option<Vec<u8>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TJobSelector {
+      topic: f_1,
+      key: f_2,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TJobSelector");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.topic {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 1))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.key {
+      o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 2))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TJobSelector {
+  fn default() -> Self {
+    TJobSelector{
+      topic: Some(Vec::new()),
+      key: Some(Vec::new()),
+    }
+  }
+}
+
+//
+// TSkippedJobs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TSkippedJobs {
+  /// The unfinished jobs that matched.
+  pub messages: Option<i64>,
+  /// How many of them are not stored as dead letters yet. The brokers go on with those, also after a restart.
+  pub remaining: Option<i64>,
+  /// False: both counts are lower bounds. All matching jobs are skipped nevertheless.
+  pub exact: Option<bool>,
+  /// Matching delayed jobs, other than schedules. They are not skipped: see cancelDelayedJobs.
+  pub delayed: Option<i64>,
+  /// False: delayed is a lower bound.
+  pub delayed_exact: Option<bool>,
+}
+
+impl TSkippedJobs {
+  pub fn new<F1, F2, F3, F4, F5>(messages: F1, remaining: F2, exact: F3, delayed: F4, delayed_exact: F5) -> TSkippedJobs where F1: Into<Option<i64>>, F2: Into<Option<i64>>, F3: Into<Option<bool>>, F4: Into<Option<i64>>, F5: Into<Option<bool>> {
+    TSkippedJobs {
+      messages: messages.into(),
+      remaining: remaining.into(),
+      exact: exact.into(),
+      delayed: delayed.into(),
+      delayed_exact: delayed_exact.into(),
+    }
+  }
+}
+
+impl TSerializable for TSkippedJobs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TSkippedJobs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<bool> = Some(false);
+    let mut f_4: Option<i64> = Some(0);
+    let mut f_5: Option<bool> = Some(false);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bool()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i64()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_bool()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TSkippedJobs {
+      messages: f_1,
+      remaining: f_2,
+      exact: f_3,
+      delayed: f_4,
+      delayed_exact: f_5,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TSkippedJobs");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.remaining {
+      o_prot.write_field_begin(&TFieldIdentifier::new("remaining", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.exact {
+      o_prot.write_field_begin(&TFieldIdentifier::new("exact", TType::Bool, 3))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.delayed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("delayed", TType::I64, 4))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.delayed_exact {
+      o_prot.write_field_begin(&TFieldIdentifier::new("delayedExact", TType::Bool, 5))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TSkippedJobs {
+  fn default() -> Self {
+    TSkippedJobs{
+      messages: Some(0),
+      remaining: Some(0),
+      exact: Some(false),
+      delayed: Some(0),
+      delayed_exact: Some(false),
+    }
+  }
+}
+
+//
+// TDelayedPage
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TDelayedPage {
+  /// Earliest first. The list can be short or empty although the search is not complete.
+  pub puts: Option<Vec<TDelayedPut>>,
+  /// Pass it to the next call. Absent: the search is complete.
+  pub cursor: Option<String>,
+}
+
+impl TDelayedPage {
+  pub fn new<F1, F2>(puts: F1, cursor: F2) -> TDelayedPage where F1: Into<Option<Vec<TDelayedPut>>>, F2: Into<Option<String>> {
+    TDelayedPage {
+      puts: puts.into(),
+      cursor: cursor.into(),
+    }
+  }
+}
+
+impl TSerializable for TDelayedPage {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TDelayedPage> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<TDelayedPut>> = Some(Vec::new());
+    let mut f_2: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_58 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_58);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TDelayedPage {
+      puts: f_1,
+      cursor: f_2,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TDelayedPage");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.puts {
+      o_prot.write_field_begin(&TFieldIdentifier::new("puts", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.cursor {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 2))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TDelayedPage {
+  fn default() -> Self {
+    TDelayedPage{
+      puts: Some(Vec::new()),
+      cursor: Some("".to_owned()),
+    }
+  }
+}
+
+//
+// TCancelledJobs
+//
+
+/// The result of one call of cancelDelayedJobs.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TCancelledJobs {
+  pub messages: Option<i64>,
+  /// Matching schedules, which are kept.
+  pub schedules: Option<i64>,
+  /// Matching messages that are kept, because their put also has messages that do not match.
+  pub mixed: Option<i64>,
+  /// Pass it to the next call. Absent: the search is complete.
+  pub cursor: Option<String>,
+}
+
+impl TCancelledJobs {
+  pub fn new<F1, F2, F3, F4>(messages: F1, schedules: F2, mixed: F3, cursor: F4) -> TCancelledJobs where F1: Into<Option<i64>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<String>> {
+    TCancelledJobs {
+      messages: messages.into(),
+      schedules: schedules.into(),
+      mixed: mixed.into(),
+      cursor: cursor.into(),
+    }
+  }
+}
+
+impl TSerializable for TCancelledJobs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TCancelledJobs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<i64> = Some(0);
+    let mut f_4: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TCancelledJobs {
+      messages: f_1,
+      schedules: f_2,
+      mixed: f_3,
+      cursor: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TCancelledJobs");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.schedules {
+      o_prot.write_field_begin(&TFieldIdentifier::new("schedules", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.mixed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("mixed", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.cursor {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TCancelledJobs {
+  fn default() -> Self {
+    TCancelledJobs{
+      messages: Some(0),
+      schedules: Some(0),
+      mixed: Some(0),
+      cursor: Some("".to_owned()),
     }
   }
 }
@@ -7910,8 +8404,8 @@ impl TSerializable for TProblem {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = i_prot.read_bytes()?;
-            val.push(list_elem_57);
+            let list_elem_59 = i_prot.read_bytes()?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -8230,10 +8724,14 @@ pub struct TTaskStatus {
   pub last_error_i_d: Option<String>,
   /// The dead letters that are stored now.
   pub dead_letters: Option<i64>,
+  /// Its unfinished jobs. Absent if they are not known, and before 0.1.5.
+  pub workload: Option<TWorkload>,
+  /// Jobs that the task's expires or missed policy has skipped. Absent before 0.1.5.
+  pub skipped: Option<i64>,
 }
 
 impl TTaskStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(topic: F1, finished: F2, failed: F3, dead: F4, run_micros: F5, recent_finished: F6, recent_failed: F7, last_error: F8, last_error_time: F9, last_error_partition: F10, last_error_i_d: F11, dead_letters: F12) -> TTaskStatus where F1: Into<Option<Vec<u8>>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<i64>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<i16>>, F11: Into<Option<String>>, F12: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14>(topic: F1, finished: F2, failed: F3, dead: F4, run_micros: F5, recent_finished: F6, recent_failed: F7, last_error: F8, last_error_time: F9, last_error_partition: F10, last_error_i_d: F11, dead_letters: F12, workload: F13, skipped: F14) -> TTaskStatus where F1: Into<Option<Vec<u8>>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<i64>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<i16>>, F11: Into<Option<String>>, F12: Into<Option<i64>>, F13: Into<Option<TWorkload>>, F14: Into<Option<i64>> {
     TTaskStatus {
       topic: topic.into(),
       finished: finished.into(),
@@ -8247,6 +8745,8 @@ impl TTaskStatus {
       last_error_partition: last_error_partition.into(),
       last_error_i_d: last_error_i_d.into(),
       dead_letters: dead_letters.into(),
+      workload: workload.into(),
+      skipped: skipped.into(),
     }
   }
 }
@@ -8266,6 +8766,8 @@ impl TSerializable for TTaskStatus {
     let mut f_10: Option<i16> = None;
     let mut f_11: Option<String> = None;
     let mut f_12: Option<i64> = None;
+    let mut f_13: Option<TWorkload> = None;
+    let mut f_14: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -8321,6 +8823,14 @@ impl TSerializable for TTaskStatus {
           let val = i_prot.read_i64()?;
           f_12 = Some(val);
         },
+        13 => {
+          let val = TWorkload::read_from_in_protocol(i_prot)?;
+          f_13 = Some(val);
+        },
+        14 => {
+          let val = i_prot.read_i64()?;
+          f_14 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -8341,6 +8851,8 @@ impl TSerializable for TTaskStatus {
       last_error_partition: f_10,
       last_error_i_d: f_11,
       dead_letters: f_12,
+      workload: f_13,
+      skipped: f_14,
     };
     Ok(ret)
   }
@@ -8407,6 +8919,16 @@ impl TSerializable for TTaskStatus {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.workload {
+      o_prot.write_field_begin(&TFieldIdentifier::new("workload", TType::Struct, 13))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.skipped {
+      o_prot.write_field_begin(&TFieldIdentifier::new("skipped", TType::I64, 14))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -8427,6 +8949,8 @@ impl Default for TTaskStatus {
       last_error_partition: Some(0),
       last_error_i_d: Some("".to_owned()),
       dead_letters: Some(0),
+      workload: None,
+      skipped: Some(0),
     }
   }
 }
@@ -8500,8 +9024,8 @@ impl TSerializable for TWorkerStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = i_prot.read_bytes()?;
-            val.push(list_elem_58);
+            let list_elem_60 = i_prot.read_bytes()?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8760,8 +9284,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = i_prot.read_string()?;
-            val.push(list_elem_59);
+            let list_elem_61 = i_prot.read_string()?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -8770,8 +9294,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = i_prot.read_bytes()?;
-            val.push(list_elem_60);
+            let list_elem_62 = i_prot.read_bytes()?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8824,8 +9348,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_61);
+            let list_elem_63 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -8834,8 +9358,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = i_prot.read_string()?;
-            val.push(list_elem_62);
+            let list_elem_64 = i_prot.read_string()?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -8844,8 +9368,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = i_prot.read_bytes()?;
-            val.push(list_elem_63);
+            let list_elem_65 = i_prot.read_bytes()?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -8858,9 +9382,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_64 = i_prot.read_string()?;
-            let map_val_65 = i_prot.read_string()?;
-            val.insert(map_key_64, map_val_65);
+            let map_key_66 = i_prot.read_string()?;
+            let map_val_67 = i_prot.read_string()?;
+            val.insert(map_key_66, map_val_67);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -8873,8 +9397,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = i_prot.read_string()?;
-            val.push(list_elem_66);
+            let list_elem_68 = i_prot.read_string()?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -8883,8 +9407,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_67);
+            let list_elem_69 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -8893,8 +9417,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_68);
+            let list_elem_70 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
@@ -8907,8 +9431,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = i_prot.read_bytes()?;
-            val.push(list_elem_69);
+            let list_elem_71 = i_prot.read_bytes()?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_31 = Some(val);
@@ -8917,8 +9441,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = i_prot.read_i16()?;
-            val.push(list_elem_70);
+            let list_elem_72 = i_prot.read_i16()?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_32 = Some(val);
@@ -8935,8 +9459,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = i_prot.read_bytes()?;
-            val.push(list_elem_71);
+            let list_elem_73 = i_prot.read_bytes()?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_35 = Some(val);
@@ -8945,8 +9469,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_74 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_36 = Some(val);
@@ -8959,8 +9483,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TTaskStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = TTaskStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_73);
+            let list_elem_75 = TTaskStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_38 = Some(val);
@@ -8969,8 +9493,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TWorkerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = TWorkerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_74);
+            let list_elem_76 = TWorkerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_39 = Some(val);
@@ -9556,8 +10080,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_75);
+            let list_elem_77 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -9566,8 +10090,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_76);
+            let list_elem_78 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -9576,8 +10100,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = i_prot.read_string()?;
-            val.push(list_elem_77);
+            let list_elem_79 = i_prot.read_string()?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -9594,9 +10118,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_78 = i_prot.read_string()?;
-            let map_val_79 = i_prot.read_i64()?;
-            val.insert(map_key_78, map_val_79);
+            let map_key_80 = i_prot.read_string()?;
+            let map_val_81 = i_prot.read_i64()?;
+            val.insert(map_key_80, map_val_81);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -9605,9 +10129,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_80 = i_prot.read_string()?;
-            let map_val_81 = i_prot.read_i64()?;
-            val.insert(map_key_80, map_val_81);
+            let map_key_82 = i_prot.read_string()?;
+            let map_val_83 = i_prot.read_i64()?;
+            val.insert(map_key_82, map_val_83);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -9620,8 +10144,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_82);
+            let list_elem_84 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_11 = Some(val);
@@ -10023,8 +10547,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_83);
+            let list_elem_85 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -10033,9 +10557,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_84 = i_prot.read_string()?;
-            let map_val_85 = i_prot.read_i64()?;
-            val.insert(map_key_84, map_val_85);
+            let map_key_86 = i_prot.read_string()?;
+            let map_val_87 = i_prot.read_i64()?;
+            val.insert(map_key_86, map_val_87);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -10397,8 +10921,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_86);
+            let list_elem_88 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -10407,8 +10931,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_87);
+            let list_elem_89 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -10421,8 +10945,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = i_prot.read_string()?;
-            val.push(list_elem_88);
+            let list_elem_90 = i_prot.read_string()?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -10435,15 +10959,15 @@ impl TSerializable for TClusterStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_89 = i_prot.read_string()?;
+            let map_key_91 = i_prot.read_string()?;
             let list_ident = i_prot.read_list_begin()?;
-            let mut map_val_90: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            let mut map_val_92: Vec<String> = Vec::with_capacity(list_ident.size as usize);
             for _ in 0..list_ident.size {
-              let list_elem_91 = i_prot.read_string()?;
-              map_val_90.push(list_elem_91);
+              let list_elem_93 = i_prot.read_string()?;
+              map_val_92.push(list_elem_93);
             }
             i_prot.read_list_end()?;
-            val.insert(map_key_89, map_val_90);
+            val.insert(map_key_91, map_val_92);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -10452,8 +10976,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_94 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -10462,8 +10986,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_93);
+            let list_elem_95 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -10715,9 +11239,9 @@ impl TSerializable for TPartialBackup {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_94 = i_prot.read_string()?;
-            let map_val_95 = i_prot.read_string()?;
-            val.insert(map_key_94, map_val_95);
+            let map_key_96 = i_prot.read_string()?;
+            let map_val_97 = i_prot.read_string()?;
+            val.insert(map_key_96, map_val_97);
           }
           i_prot.read_map_end()?;
           f_2 = Some(val);
@@ -10916,8 +11440,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = i_prot.read_i16()?;
-            val.push(list_elem_96);
+            let list_elem_98 = i_prot.read_i16()?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11165,8 +11689,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = i_prot.read_string()?;
-            val.push(list_elem_97);
+            let list_elem_99 = i_prot.read_string()?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11175,8 +11699,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = i_prot.read_bytes()?;
-            val.push(list_elem_98);
+            let list_elem_100 = i_prot.read_bytes()?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11185,9 +11709,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_99 = i_prot.read_string()?;
-            let map_val_100 = i_prot.read_string()?;
-            val.insert(map_key_99, map_val_100);
+            let map_key_101 = i_prot.read_string()?;
+            let map_val_102 = i_prot.read_string()?;
+            val.insert(map_key_101, map_val_102);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -11196,8 +11720,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = i_prot.read_string()?;
-            val.push(list_elem_101);
+            let list_elem_103 = i_prot.read_string()?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -11812,8 +12336,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_102);
+            let list_elem_104 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11822,8 +12346,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_103);
+            let list_elem_105 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12093,8 +12617,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_104);
+            let list_elem_106 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -16192,8 +16716,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_105);
+            let list_elem_107 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16486,8 +17010,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_106);
+            let list_elem_108 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -16743,8 +17267,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -16933,8 +17457,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = i_prot.read_bytes()?;
-            val.push(list_elem_108);
+            let list_elem_110 = i_prot.read_bytes()?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17068,8 +17592,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = i_prot.read_bytes()?;
-            val.push(list_elem_109);
+            let list_elem_111 = i_prot.read_bytes()?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17149,8 +17673,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_112 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -18467,8 +18991,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_113 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18826,8 +19350,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_114 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -18907,8 +19431,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_113);
+            let list_elem_115 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20003,8 +20527,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_114);
+            let list_elem_116 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20160,8 +20684,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_115);
+            let list_elem_117 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20465,6 +20989,17 @@ pub trait THQueueAdminServiceSyncClient {
   fn resume_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TEndedWaits>;
   /// Like listJobs, for one topic.
   fn list_topic_jobs(&mut self, queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> thrift::Result<TJobs>;
+  /// Like listJobs, for the selected jobs. It also counts them, and lists those that are queued.
+  fn select_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, limit: i32) -> thrift::Result<TJobs>;
+  /// Dead-letters the selected jobs that are unfinished now, with any ordering. Running jobs may finish. With dryRun they are only counted.
+  fn skip_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, dry_run: bool) -> thrift::Result<TSkippedJobs>;
+  /// Ends the waits of the selected jobs, but not a pause.
+  fn resume_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector) -> thrift::Result<TEndedWaits>;
+  /// Searches for a few seconds for up to `limit` delayed puts that have a selected message. The first cursor is empty.
+  fn select_delayed(&mut self, queue_name: Text, selector: TJobSelector, only_schedules: bool, cursor: String, limit: i32) -> thrift::Result<TDelayedPage>;
+  /// Cancels the delayed puts whose messages are all selected, other than schedules. It returns after a few seconds: repeat it while the
+  /// result has a cursor. The first cursor is empty. An empty key requires a topic. With dryRun nothing is changed.
+  fn cancel_delayed_jobs(&mut self, queue_name: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TCancelledJobs>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -21922,6 +22457,141 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn select_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, limit: i32) -> thrift::Result<TJobs> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("selectJobs", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceSelectJobsArgs { queue_name, subscriber, selector, limit };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("selectJobs", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceSelectJobsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn skip_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, dry_run: bool) -> thrift::Result<TSkippedJobs> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("skipJobs", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceSkipJobsArgs { queue_name, subscriber, selector, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("skipJobs", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceSkipJobsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn resume_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector) -> thrift::Result<TEndedWaits> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("resumeJobs", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceResumeJobsArgs { queue_name, subscriber, selector };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("resumeJobs", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceResumeJobsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn select_delayed(&mut self, queue_name: Text, selector: TJobSelector, only_schedules: bool, cursor: String, limit: i32) -> thrift::Result<TDelayedPage> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("selectDelayed", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceSelectDelayedArgs { queue_name, selector, only_schedules, cursor, limit };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("selectDelayed", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceSelectDelayedResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn cancel_delayed_jobs(&mut self, queue_name: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TCancelledJobs> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("cancelDelayedJobs", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceCancelDelayedJobsArgs { queue_name, selector, cursor, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("cancelDelayedJobs", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceCancelDelayedJobsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -22037,6 +22707,17 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_resume_message(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TEndedWaits>;
   /// Like listJobs, for one topic.
   fn handle_list_topic_jobs(&self, queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> thrift::Result<TJobs>;
+  /// Like listJobs, for the selected jobs. It also counts them, and lists those that are queued.
+  fn handle_select_jobs(&self, queue_name: Text, subscriber: Text, selector: TJobSelector, limit: i32) -> thrift::Result<TJobs>;
+  /// Dead-letters the selected jobs that are unfinished now, with any ordering. Running jobs may finish. With dryRun they are only counted.
+  fn handle_skip_jobs(&self, queue_name: Text, subscriber: Text, selector: TJobSelector, dry_run: bool) -> thrift::Result<TSkippedJobs>;
+  /// Ends the waits of the selected jobs, but not a pause.
+  fn handle_resume_jobs(&self, queue_name: Text, subscriber: Text, selector: TJobSelector) -> thrift::Result<TEndedWaits>;
+  /// Searches for a few seconds for up to `limit` delayed puts that have a selected message. The first cursor is empty.
+  fn handle_select_delayed(&self, queue_name: Text, selector: TJobSelector, only_schedules: bool, cursor: String, limit: i32) -> thrift::Result<TDelayedPage>;
+  /// Cancels the delayed puts whose messages are all selected, other than schedules. It returns after a few seconds: repeat it while the
+  /// result has a cursor. The first cursor is empty. An empty key requires a topic. With dryRun nothing is changed.
+  fn handle_cancel_delayed_jobs(&self, queue_name: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TCancelledJobs>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -22207,6 +22888,21 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_list_topic_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_list_topic_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_select_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_select_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_skip_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_skip_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_resume_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_resume_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_select_delayed(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_select_delayed(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_cancel_delayed_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_cancel_delayed_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -25393,6 +26089,306 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_select_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceSelectJobsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_select_jobs(args.queue_name, args.subscriber, args.selector, args.limit) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("selectJobs", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceSelectJobsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceSelectJobsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("selectJobs", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("selectJobs", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("selectJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("selectJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_skip_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceSkipJobsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_skip_jobs(args.queue_name, args.subscriber, args.selector, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("skipJobs", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceSkipJobsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceSkipJobsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("skipJobs", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("skipJobs", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("skipJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("skipJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_resume_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceResumeJobsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_resume_jobs(args.queue_name, args.subscriber, args.selector) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("resumeJobs", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceResumeJobsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceResumeJobsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("resumeJobs", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("resumeJobs", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("resumeJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("resumeJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_select_delayed<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceSelectDelayedArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_select_delayed(args.queue_name, args.selector, args.only_schedules, args.cursor, args.limit) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("selectDelayed", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceSelectDelayedResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceSelectDelayedResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("selectDelayed", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("selectDelayed", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("selectDelayed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("selectDelayed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_cancel_delayed_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceCancelDelayedJobsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_cancel_delayed_jobs(args.queue_name, args.selector, args.cursor, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("cancelDelayedJobs", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceCancelDelayedJobsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceCancelDelayedJobsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("cancelDelayedJobs", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("cancelDelayedJobs", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("cancelDelayedJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("cancelDelayedJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -25558,6 +26554,21 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "listTopicJobs" => {
         self.process_list_topic_jobs(message_ident.sequence_number, i_prot, o_prot)
       },
+      "selectJobs" => {
+        self.process_select_jobs(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "skipJobs" => {
+        self.process_skip_jobs(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "resumeJobs" => {
+        self.process_resume_jobs(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "selectDelayed" => {
+        self.process_select_delayed(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "cancelDelayedJobs" => {
+        self.process_cancel_delayed_jobs(message_ident.sequence_number, i_prot, o_prot)
+      },
       method => {
         Err(
           thrift::Error::Application(
@@ -25663,8 +26674,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = i_prot.read_string()?;
-            val.push(list_elem_116);
+            let list_elem_118 = i_prot.read_string()?;
+            val.push(list_elem_118);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -25786,8 +26797,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_117);
+            let list_elem_119 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26638,9 +27649,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_118 = i_prot.read_string()?;
-            let map_val_119 = i_prot.read_string()?;
-            val.insert(map_key_118, map_val_119);
+            let map_key_120 = i_prot.read_string()?;
+            let map_val_121 = i_prot.read_string()?;
+            val.insert(map_key_120, map_val_121);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -27012,8 +28023,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_120 = i_prot.read_i16()?;
-            val.push(list_elem_120);
+            let list_elem_122 = i_prot.read_i16()?;
+            val.push(list_elem_122);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -27153,8 +28164,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_121 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_121);
+            let list_elem_123 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_123);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -27310,8 +28321,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_122 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_122);
+            let list_elem_124 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_124);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -27679,8 +28690,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_123 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_123);
+            let list_elem_125 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_125);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28542,8 +29553,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_124 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_124);
+            let list_elem_126 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_126);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28903,8 +29914,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_125 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_125);
+            let list_elem_127 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_127);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29164,8 +30175,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_126 = i_prot.read_string()?;
-            val.push(list_elem_126);
+            let list_elem_128 = i_prot.read_string()?;
+            val.push(list_elem_128);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29785,8 +30796,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_127 = i_prot.read_i16()?;
-            val.push(list_elem_127);
+            let list_elem_129 = i_prot.read_i16()?;
+            val.push(list_elem_129);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -30254,8 +31265,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_128 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_128);
+            let list_elem_130 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_130);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -30589,8 +31600,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_129 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_129);
+            let list_elem_131 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_131);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -30675,8 +31686,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_130 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_130);
+            let list_elem_132 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_132);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31614,8 +32625,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_131 = i_prot.read_i16()?;
-            val.push(list_elem_131);
+            let list_elem_133 = i_prot.read_i16()?;
+            val.push(list_elem_133);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -31943,8 +32954,8 @@ impl HQueueAdminServicePauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_132 = i_prot.read_bytes()?;
-            val.push(list_elem_132);
+            let list_elem_134 = i_prot.read_bytes()?;
+            val.push(list_elem_134);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -32079,8 +33090,8 @@ impl HQueueAdminServiceUnpauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_133 = i_prot.read_bytes()?;
-            val.push(list_elem_133);
+            let list_elem_135 = i_prot.read_bytes()?;
+            val.push(list_elem_135);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -32806,6 +33817,796 @@ impl HQueueAdminServiceListTopicJobsResult {
   }
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceListTopicJobsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSelectJobsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSelectJobsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  selector: TJobSelector,
+  limit: i32,
+}
+
+impl HQueueAdminServiceSelectJobsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSelectJobsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<TJobSelector> = None;
+    let mut f_4: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TJobSelector::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceSelectJobsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceSelectJobsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceSelectJobsArgs.selector", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceSelectJobsArgs.limit", &f_4)?;
+    let ret = HQueueAdminServiceSelectJobsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      selector: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      limit: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("selectJobs_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("selector", TType::Struct, 3))?;
+    self.selector.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("limit", TType::I32, 4))?;
+    o_prot.write_i32(self.limit)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSelectJobsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSelectJobsResult {
+  result_value: Option<TJobs>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceSelectJobsResult {
+  fn ok_or(self) -> thrift::Result<TJobs> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceSelectJobs"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSelectJobsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TJobs> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TJobs::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceSelectJobsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceSelectJobsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSkipJobsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSkipJobsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  selector: TJobSelector,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceSkipJobsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipJobsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<TJobSelector> = None;
+    let mut f_4: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TJobSelector::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_bool()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceSkipJobsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceSkipJobsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceSkipJobsArgs.selector", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceSkipJobsArgs.dry_run", &f_4)?;
+    let ret = HQueueAdminServiceSkipJobsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      selector: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("skipJobs_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("selector", TType::Struct, 3))?;
+    self.selector.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 4))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSkipJobsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSkipJobsResult {
+  result_value: Option<TSkippedJobs>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceSkipJobsResult {
+  fn ok_or(self) -> thrift::Result<TSkippedJobs> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceSkipJobs"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipJobsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TSkippedJobs> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TSkippedJobs::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceSkipJobsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceSkipJobsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceResumeJobsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceResumeJobsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  selector: TJobSelector,
+}
+
+impl HQueueAdminServiceResumeJobsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResumeJobsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<TJobSelector> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TJobSelector::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceResumeJobsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceResumeJobsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceResumeJobsArgs.selector", &f_3)?;
+    let ret = HQueueAdminServiceResumeJobsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      selector: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("resumeJobs_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("selector", TType::Struct, 3))?;
+    self.selector.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceResumeJobsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceResumeJobsResult {
+  result_value: Option<TEndedWaits>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceResumeJobsResult {
+  fn ok_or(self) -> thrift::Result<TEndedWaits> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceResumeJobs"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResumeJobsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TEndedWaits> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TEndedWaits::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceResumeJobsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceResumeJobsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSelectDelayedArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSelectDelayedArgs {
+  queue_name: Text,
+  selector: TJobSelector,
+  only_schedules: bool,
+  cursor: String,
+  limit: i32,
+}
+
+impl HQueueAdminServiceSelectDelayedArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSelectDelayedArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TJobSelector> = None;
+    let mut f_3: Option<bool> = None;
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TJobSelector::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bool()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i32()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceSelectDelayedArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceSelectDelayedArgs.selector", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceSelectDelayedArgs.only_schedules", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceSelectDelayedArgs.cursor", &f_4)?;
+    verify_required_field_exists("HQueueAdminServiceSelectDelayedArgs.limit", &f_5)?;
+    let ret = HQueueAdminServiceSelectDelayedArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      selector: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      only_schedules: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      cursor: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      limit: f_5.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("selectDelayed_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("selector", TType::Struct, 2))?;
+    self.selector.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("onlySchedules", TType::Bool, 3))?;
+    o_prot.write_bool(self.only_schedules)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 4))?;
+    o_prot.write_string(&self.cursor)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("limit", TType::I32, 5))?;
+    o_prot.write_i32(self.limit)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSelectDelayedResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSelectDelayedResult {
+  result_value: Option<TDelayedPage>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceSelectDelayedResult {
+  fn ok_or(self) -> thrift::Result<TDelayedPage> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceSelectDelayed"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSelectDelayedResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TDelayedPage> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TDelayedPage::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceSelectDelayedResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceSelectDelayedResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceCancelDelayedJobsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceCancelDelayedJobsArgs {
+  queue_name: Text,
+  selector: TJobSelector,
+  cursor: String,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceCancelDelayedJobsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceCancelDelayedJobsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TJobSelector> = None;
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TJobSelector::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_bool()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceCancelDelayedJobsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceCancelDelayedJobsArgs.selector", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceCancelDelayedJobsArgs.cursor", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceCancelDelayedJobsArgs.dry_run", &f_4)?;
+    let ret = HQueueAdminServiceCancelDelayedJobsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      selector: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      cursor: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("cancelDelayedJobs_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("selector", TType::Struct, 2))?;
+    self.selector.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 3))?;
+    o_prot.write_string(&self.cursor)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 4))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceCancelDelayedJobsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceCancelDelayedJobsResult {
+  result_value: Option<TCancelledJobs>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceCancelDelayedJobsResult {
+  fn ok_or(self) -> thrift::Result<TCancelledJobs> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceCancelDelayedJobs"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceCancelDelayedJobsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TCancelledJobs> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TCancelledJobs::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceCancelDelayedJobsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceCancelDelayedJobsResult");
     o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.result_value {
       o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
@@ -35243,8 +37044,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_134 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_134);
+            let list_elem_136 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_136);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -35481,8 +37282,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_135 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_135);
+            let list_elem_137 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_137);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -35568,8 +37369,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_136 = i_prot.read_i16()?;
-            val.push(list_elem_136);
+            let list_elem_138 = i_prot.read_i16()?;
+            val.push(list_elem_138);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -35659,8 +37460,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_137 = i_prot.read_i16()?;
-            val.push(list_elem_137);
+            let list_elem_139 = i_prot.read_i16()?;
+            val.push(list_elem_139);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -35744,8 +37545,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_138 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_138);
+            let list_elem_140 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_140);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

@@ -90,6 +90,11 @@ methods! {
     InterruptKey = "interruptKey" InterruptKeyArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: key: Vec<u8>, 4: dry_run: bool) -> TInterrupted;
     ResumeMessage = "resumeMessage" ResumeMessageArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: id: TMessageID) -> TEndedWaits;
     ListTopicJobs = "listTopicJobs" ListTopicJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: topic: Vec<u8>, 4: limit: i32) -> TJobs;
+    SelectJobs = "selectJobs" SelectJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector, 4: limit: i32) -> TJobs;
+    SkipJobs = "skipJobs" SkipJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector, 4: dry_run: bool) -> TSkippedJobs;
+    ResumeJobs = "resumeJobs" ResumeJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector) -> TEndedWaits;
+    SelectDelayed = "selectDelayed" SelectDelayedArgs(1: queue_name: Vec<u8>, 2: selector: TJobSelector, 3: only_schedules: bool, 4: cursor: String, 5: limit: i32) -> TDelayedPage;
+    CancelDelayedJobs = "cancelDelayedJobs" CancelDelayedJobsArgs(1: queue_name: Vec<u8>, 2: selector: TJobSelector, 3: cursor: String, 4: dry_run: bool) -> TCancelledJobs;
     AddDeadLetter = "addDeadLetter" AddDeadLetterArgs(1: queue_name: Vec<u8>, 2: letter: TMessage) -> ();
     Redeliver = "redeliver" RedeliverArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: messages: Vec<TMessage>) -> i32;
     FindDeadLetters = "findDeadLetters" FindDeadLettersArgs(1: queue_name: Vec<u8>, 2: partition: i16, 3: id: TMessageID) -> Vec<TKeptLetter>;

@@ -51,7 +51,11 @@ samples! {
     Vec<TBackupPart> = vec![TBackupPart::new("a/b".to_owned(), 9, 7, vec![0, 255])];
     TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10, b"mail".to_vec(), None);
     TJobStatus = TJobStatus { attempts: Some(2), ..Default::default() };
-    TJobs = TJobs::new(vec![TJob::default()], Vec::new(), true, false, vec!["down".to_owned()]);
+    TJobs = TJobs::new(vec![TJob::default()], Vec::new(), true, false, vec!["down".to_owned()], Vec::new(), false, 7, true);
+    TJobSelector = TJobSelector::new(b"mail".to_vec(), Vec::new());
+    TSkippedJobs = TSkippedJobs::new(3, 2, true, 1, false);
+    TDelayedPage = TDelayedPage::new(Vec::<TDelayedPut>::sample(), "h".to_owned());
+    TCancelledJobs = TCancelledJobs::new(3, 2, 1, "h".to_owned());
     TAttempts = TAttempts::new(Vec::new(), true, vec!["down".to_owned()], None);
     TResent = TResent::new(true, false, None);
     TSkippedKey = TSkippedKey::new(1 << 40, 3);
@@ -289,6 +293,16 @@ same_bytes! {
         ResumeMessageArgs(queue_name: Text, subscriber: Text, partition: i16, id: TMessageID) -> TEndedWaits;
     ListTopicJobs list_topic_jobs handle_list_topic_jobs
         ListTopicJobsArgs(queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> TJobs;
+    SelectJobs select_jobs handle_select_jobs
+        SelectJobsArgs(queue_name: Text, subscriber: Text, selector: TJobSelector, limit: i32) -> TJobs;
+    SkipJobs skip_jobs handle_skip_jobs
+        SkipJobsArgs(queue_name: Text, subscriber: Text, selector: TJobSelector, dry_run: bool) -> TSkippedJobs;
+    ResumeJobs resume_jobs handle_resume_jobs
+        ResumeJobsArgs(queue_name: Text, subscriber: Text, selector: TJobSelector) -> TEndedWaits;
+    SelectDelayed select_delayed handle_select_delayed
+        SelectDelayedArgs(queue_name: Text, selector: TJobSelector, only_schedules: bool, cursor: String, limit: i32) -> TDelayedPage;
+    CancelDelayedJobs cancel_delayed_jobs handle_cancel_delayed_jobs
+        CancelDelayedJobsArgs(queue_name: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> TCancelledJobs;
 }
 
 same_bytes! {

@@ -93,6 +93,7 @@ export const DELAYED_PUT_CRON = 9;
 export const DELAYED_PUT_TIME_ZONE = 10;
 export const DELAYED_PUT_EVERY_MS = 11;
 export const DELAYED_PUT_MESSAGE = 12;
+export const DELAYED_PUT_MATCHING = 13;
 
 // TRunningJob
 export const RUNNING_JOB_PUSH_ID = 1;
@@ -376,6 +377,31 @@ export const JOBS_WAITING = 2;
 export const JOBS_MORE_RUNNING = 3;
 export const JOBS_MORE_WAITING = 4;
 export const JOBS_WARNINGS = 5;
+export const JOBS_QUEUED = 6;
+export const JOBS_MORE_QUEUED = 7;
+export const JOBS_MATCHING = 8;
+export const JOBS_MATCHING_EXACT = 9;
+
+// TJobSelector
+export const JOB_SELECTOR_TOPIC = 1;
+export const JOB_SELECTOR_KEY = 2;
+
+// TSkippedJobs
+export const SKIPPED_JOBS_MESSAGES = 1;
+export const SKIPPED_JOBS_REMAINING = 2;
+export const SKIPPED_JOBS_EXACT = 3;
+export const SKIPPED_JOBS_DELAYED = 4;
+export const SKIPPED_JOBS_DELAYED_EXACT = 5;
+
+// TDelayedPage
+export const DELAYED_PAGE_PUTS = 1;
+export const DELAYED_PAGE_CURSOR = 2;
+
+// TCancelledJobs
+export const CANCELLED_JOBS_MESSAGES = 1;
+export const CANCELLED_JOBS_SCHEDULES = 2;
+export const CANCELLED_JOBS_MIXED = 3;
+export const CANCELLED_JOBS_CURSOR = 4;
 
 // TResent
 export const RESENT_ACCEPTED = 1;
@@ -443,6 +469,8 @@ export const TASK_STATUS_LAST_ERROR_TIME = 9;
 export const TASK_STATUS_LAST_ERROR_PARTITION = 10;
 export const TASK_STATUS_LAST_ERROR_ID = 11;
 export const TASK_STATUS_DEAD_LETTERS = 12;
+export const TASK_STATUS_WORKLOAD = 13;
+export const TASK_STATUS_SKIPPED = 14;
 
 // TWorkerStatus
 export const WORKER_STATUS_NAME = 1;
@@ -982,6 +1010,36 @@ export const LIST_TOPIC_JOBS_ARGS_QUEUE_NAME = 1;
 export const LIST_TOPIC_JOBS_ARGS_SUBSCRIBER = 2;
 export const LIST_TOPIC_JOBS_ARGS_TOPIC = 3;
 export const LIST_TOPIC_JOBS_ARGS_LIMIT = 4;
+
+// The arguments of selectJobs
+export const SELECT_JOBS_ARGS_QUEUE_NAME = 1;
+export const SELECT_JOBS_ARGS_SUBSCRIBER = 2;
+export const SELECT_JOBS_ARGS_SELECTOR = 3;
+export const SELECT_JOBS_ARGS_LIMIT = 4;
+
+// The arguments of skipJobs
+export const SKIP_JOBS_ARGS_QUEUE_NAME = 1;
+export const SKIP_JOBS_ARGS_SUBSCRIBER = 2;
+export const SKIP_JOBS_ARGS_SELECTOR = 3;
+export const SKIP_JOBS_ARGS_DRY_RUN = 4;
+
+// The arguments of resumeJobs
+export const RESUME_JOBS_ARGS_QUEUE_NAME = 1;
+export const RESUME_JOBS_ARGS_SUBSCRIBER = 2;
+export const RESUME_JOBS_ARGS_SELECTOR = 3;
+
+// The arguments of selectDelayed
+export const SELECT_DELAYED_ARGS_QUEUE_NAME = 1;
+export const SELECT_DELAYED_ARGS_SELECTOR = 2;
+export const SELECT_DELAYED_ARGS_ONLY_SCHEDULES = 3;
+export const SELECT_DELAYED_ARGS_CURSOR = 4;
+export const SELECT_DELAYED_ARGS_LIMIT = 5;
+
+// The arguments of cancelDelayedJobs
+export const CANCEL_DELAYED_JOBS_ARGS_QUEUE_NAME = 1;
+export const CANCEL_DELAYED_JOBS_ARGS_SELECTOR = 2;
+export const CANCEL_DELAYED_JOBS_ARGS_CURSOR = 3;
+export const CANCEL_DELAYED_JOBS_ARGS_DRY_RUN = 4;
 
 // The arguments of addDeadLetter
 export const ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;

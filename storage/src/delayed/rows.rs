@@ -354,6 +354,11 @@ impl Rows {
         Ok(rows.into_iter().map(|(_, body)| body).collect())
     }
 
+    /// The messages of each put that is still pending.
+    pub(super) async fn bodies_at(&self, handles: &[Handle]) -> Result<Vec<Option<Bytes>>, StoreError> {
+        self.get_many(handles.iter().map(|handle| key(BODY, *handle)).collect()).await
+    }
+
     pub(super) fn damaged(&self) -> StoreError {
         self.damage("a row is missing, damaged or written by a newer release")
     }

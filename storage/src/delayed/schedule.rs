@@ -255,6 +255,11 @@ impl Schedule {
         Ok(self.rows.bodies(put.as_slice()).await?.pop())
     }
 
+    /// Like [`read`](Self::read), for several puts.
+    pub async fn read_many(&self, handles: &[Handle]) -> Result<Vec<Option<Bytes>>, StoreError> {
+        self.rows.bodies_at(handles).await
+    }
+
     /// Appends the first due put, and further ones up to `max_bytes`, as one batch. Returns the number of messages.
     pub async fn release(&mut self, now_ms: i64, max_bytes: usize) -> Result<usize, StoreError> {
         self.release_with(now_ms, max_bytes, |_| std::future::ready(())).await

@@ -136,7 +136,9 @@ impl Admin {
         skipped.map(SkippedMessages::read).ok_or_else(|| too_old("preview a change of a subscriber"))
     }
 
-    pub(super) async fn call_if_supported<M: rpc::Method>(&self, args: &M::Args) -> Result<Option<M::Success>, Error> {
+    /// Like [`call`](Self::call), but returns `None` if the broker is too old to have the method.
+    #[doc(hidden)]
+    pub async fn call_if_supported<M: rpc::Method>(&self, args: &M::Args) -> Result<Option<M::Success>, Error> {
         match self.client.call::<M>(args).await {
             Err(error) if error.is_unknown_method() => Ok(None),
             result => Ok(Some(result?)),

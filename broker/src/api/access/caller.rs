@@ -90,7 +90,8 @@ impl Caller {
         args: A,
         handler: Box<dyn FnOnce(RequestContext, A) -> Outcome<'a, T> + Send + 'a>,
     ) -> Result<T, Refusal> {
-        let (method, rule) = (A::METHOD, args.rule());
+        let method = args.method();
+        let rule = args.rule();
         let context = self.authorize(method, rule)?;
         // A forwarded request is audited and filtered by the broker that the client called.
         if self.shared.security.is_none() || self.origin == Origin::Broker {
@@ -126,7 +127,7 @@ impl Caller {
 
     /// Checks that a call that is still in effect would still be allowed.
     pub fn check<A: Guarded>(&self, args: &A) -> Result<(), Refusal> {
-        self.authorize(A::METHOD, args.rule()).map(drop)
+        self.authorize(args.method(), args.rule()).map(drop)
     }
 
     /// Authorizes a put or `publish`. It is synchronous, so that pipelined puts keep their order.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hqueue_metadata::{OPTIONS, SubscriptionConfig};
-use hqueue_protocol::generated::{TMessageID, TQueueChanges, TQueueSpec, TSubscriberChanges, TSubscriberSpec};
+use hqueue_protocol::generated::{TJobSelector, TMessageID, TQueueChanges, TQueueSpec, TSubscriberChanges, TSubscriberSpec};
 use hqueue_protocol::text::is_keyword;
 
 use crate::webhook::HEADERS_OPTION;
@@ -90,6 +90,13 @@ pub(super) fn subscriber_changes(changes: &TSubscriberChanges) -> String {
         filter.as_ref().and_then(|filter| Some(format!("match=[{}]", list(filter.headers.as_ref()?.keys())))),
         secrets.as_ref().map(|secrets| format!("secrets={}", hidden(secrets.is_empty()))),
         options.as_ref().map(option_values),
+    ])
+}
+
+pub(super) fn selector(selector: &TJobSelector) -> String {
+    join([
+        selector.topic.as_ref().map(|topic| format!("topic {}", shown(topic))),
+        selector.key.as_ref().map(|key| format!("key {}", shown(key))),
     ])
 }
 

@@ -1,8 +1,8 @@
 //! Removes from a result the queues, message keys, stack traces and webhook responses that its caller may not see.
 
 use hqueue_protocol::generated::{
-    TAttempts, TClusterStatus, TDelayedPut, TExplanation, TJobStatus, TJobs, TProblem, TQueueDescription, TQueueStatus,
-    TSubscriptionStatus,
+    TAttempts, TClusterStatus, TDelayedPage, TDelayedPut, TExplanation, TJobStatus, TJobs, TProblem, TQueueDescription,
+    TQueueStatus, TSubscriptionStatus,
 };
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
@@ -109,9 +109,15 @@ impl Filter<TJobs> for rpc::ListTopicJobsArgs {
     }
 }
 
+impl Filter<TJobs> for rpc::SelectJobsArgs {
+    fn filter(&self, principal: &Principal, jobs: &mut TJobs) {
+        hide_job_contents(principal, &self.queue_name, jobs);
+    }
+}
+
 fn hide_job_contents(principal: &Principal, queue: &[u8], jobs: &mut TJobs) {
     if !principal.may(Action::Consume, queue, None) {
-        for job in jobs.running.iter_mut().chain(&mut jobs.waiting).flatten() {
+        for job in jobs.running.iter_mut().chain(&mut jobs.waiting).chain(&mut jobs.queued).flatten() {
             job.error.iter_mut().for_each(hide_excerpt);
             job.key = None;
             job.arguments = None;
@@ -140,6 +146,12 @@ impl Filter<Vec<TDelayedPut>> for rpc::ListDelayedArgs {
 impl Filter<Vec<TDelayedPut>> for rpc::ListSchedulesArgs {
     fn filter(&self, principal: &Principal, puts: &mut Vec<TDelayedPut>) {
         hide_names(principal, &self.queue_name, puts);
+    }
+}
+
+impl Filter<TDelayedPage> for rpc::SelectDelayedArgs {
+    fn filter(&self, principal: &Principal, page: &mut TDelayedPage) {
+        hide_names(principal, &self.queue_name, page.puts.as_deref_mut().unwrap_or_default());
     }
 }
 

@@ -75,6 +75,11 @@ impl fmt::Display for Rule<'_> {
 pub trait Guarded {
     const METHOD: &'static str;
 
+    /// The name of the call in the audit log.
+    fn method(&self) -> &'static str {
+        Self::METHOD
+    }
+
     fn rule(&self) -> Rule<'_>;
 
     /// Details for the audit log, if a permitted call is recorded. They never include secrets or messages.
@@ -89,12 +94,17 @@ macro_rules! rules {
     (@filter $ty:ident $(routed)?) => { impl<T> Filter<T> for rpc::$ty {} };
     ($(
         $method:ident($args:tt: $ty:ident) $(-> $service:ident.$handler:ident)? $([$($flag:ident),*])?
-            => $rule:expr $(, audit $details:expr)?;
+            => $rule:expr $(, audit $details:expr)? $(=> named $audit_name:expr)?;
     )*) => { $(
         rules!(@filter $ty $($($flag),*)?);
 
         impl Guarded for rpc::$ty {
             const METHOD: &'static str = audit_name(rpc::$method::NAME);
+
+            $(fn method(&self) -> &'static str {
+                let $args = self;
+                $audit_name
+            })?
 
             #[allow(unused_variables, reason = "a cluster-wide rule names its arguments only for the audit details")]
             fn rule(&self) -> Rule<'_> {

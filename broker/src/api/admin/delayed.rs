@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 
 use crate::api::RequestContext;
 use crate::api::context::Context;
+use crate::catalog::Queue;
 use crate::delayed::Listed;
 use crate::peer::ask;
 use crate::peer::calls::{DelayedMessages, ReadDelayed};
@@ -21,7 +22,7 @@ use crate::peer::{Access, Origin, not_owner};
 use crate::refusal::Refusal;
 
 const MAX_PAGE: usize = 10_000;
-const PEER_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 /// A read returns at most this much of a put, unless its first message is larger.
 const MAX_READ_BYTES: usize = 1 << 20;
 /// Each holds a whole put in memory.
@@ -73,17 +74,10 @@ impl DelayedAdmin {
         args: &rpc::ListDelayedArgs,
         forwarded: &M::Args,
     ) -> Result<Vec<TDelayedPut>, Refusal> {
-        let Ok(limit @ 1..=MAX_PAGE) = usize::try_from(args.limit) else {
-            return Err(Refusal::invalid(format!("invalid limit {}: expected 1 to {MAX_PAGE}", args.limit)));
-        };
-        let after = (!args.after_handle.is_empty()).then(|| args.after_handle.parse()).transpose().map_err(Refusal::invalid)?;
+        let limit = page_size(args.limit)?;
+        let after = read_cursor(&args.after_handle)?;
         let queue = self.broker.registry.find(&args.queue_name).await?;
-        let mut local = Vec::new();
-        for partition in queue.delayed.partitions().await?.into_iter().filter(|partition| *partition < queue.partitions()) {
-            if self.broker.router.owner(Origin::Client, &queue, partition, Access::Write).await?.is_none() {
-                local.push(partition);
-            }
-        }
+        let local = local_partitions(&self.broker, &queue).await?;
         let mut puts: Vec<_> = queue.delayed.list(listed, local, after, limit).await?.into_iter().map(wire_put).collect();
         if context.origin == Origin::Client {
             self.broker.router.check_online(&queue, &queue.partitions_or_all(&[]), "the list would be incomplete")?;
@@ -132,6 +126,29 @@ impl DelayedAdmin {
     }
 }
 
+pub(super) fn page_size(limit: i32) -> Result<usize, Refusal> {
+    match usize::try_from(limit) {
+        Ok(limit @ 1..=MAX_PAGE) => Ok(limit),
+        _ => Err(Refusal::invalid(format!("invalid limit {limit}: expected 1 to {MAX_PAGE}"))),
+    }
+}
+
+/// An empty cursor is the start.
+pub(super) fn read_cursor(cursor: &str) -> Result<Option<Handle>, Refusal> {
+    (!cursor.is_empty()).then(|| cursor.parse()).transpose().map_err(Refusal::invalid)
+}
+
+/// Those of this broker's partitions that may have delayed puts.
+pub(super) async fn local_partitions(broker: &Context, queue: &Queue) -> Result<Vec<i16>, Refusal> {
+    let mut local = Vec::new();
+    for partition in queue.delayed.partitions().await?.into_iter().filter(|partition| *partition < queue.partitions()) {
+        if broker.router.owner(Origin::Client, queue, partition, Access::Write).await?.is_none() {
+            local.push(partition);
+        }
+    }
+    Ok(local)
+}
+
 fn not_pending(queue: &str, handle: Handle) -> Refusal {
     Refusal::not_found(format!("queue {queue} has no pending delayed put {handle}: it may have been released or cancelled"))
 }
@@ -154,6 +171,7 @@ pub(super) fn wire_put(put: DelayedPut) -> TDelayedPut {
         time_zone,
         every_ms,
         message: None,
+        matching: None,
         topic: Some(put.topic),
     }
 }

@@ -9,31 +9,22 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 
-use super::skip_key::{PEER_TIMEOUT, not_keyed, unskippable, wrong_state};
+use super::place::{PEER_TIMEOUT, Place, ask_owner, not_keyed, wrong_state};
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
-use crate::catalog::Queue;
-use crate::cluster::{Feature, Stay};
+use crate::cluster::Feature;
 use crate::partition::{Found, look_up};
+use crate::peer::Access;
 use crate::peer::calls::{InterruptOwnedKey, SkipOwnedKey};
-use crate::peer::{Access, ask};
 use crate::refusal::Refusal;
-use crate::subscription::{Commands, Interrupted, KeyUnskippable, SubscriptionWorker, Uninterrupted};
+use crate::subscription::{Commands, Interrupted, KeyUnskippable, Uninterrupted};
 use crate::wire::{read_id, to_i64};
 
 #[derive(Debug)]
 pub struct JobCommands {
     broker: Arc<Context>,
     records: Arc<SubscriberRecords>,
-}
-
-/// A subscriber's partition on this broker.
-#[derive(Clone, Copy)]
-struct Place<'a> {
-    queue: &'a Queue,
-    subscriber: &'a str,
-    partition: i16,
 }
 
 impl JobCommands {
@@ -118,7 +109,7 @@ impl JobCommands {
     ) -> Result<Interrupted, Refusal> {
         let Some(address) = owner else { return self.interrupt_key_local(context, part).await };
         let peer = self.broker.router.peer(&address)?.dedicated(PEER_TIMEOUT);
-        ask(&peer, part).await?.ok_or_else(|| wrong_state(format!("broker {address} does not support --interrupt: upgrade it")))
+        ask_owner(&peer, part).await
     }
 
     pub async fn interrupt_key_local(&self, _: RequestContext, part: InterruptOwnedKey) -> Result<Interrupted, Refusal> {
@@ -144,24 +135,14 @@ impl JobCommands {
 }
 
 impl Place<'_> {
-    /// Returns a guard for which a handover waits, and the worker.
-    fn enter(self) -> Result<(Stay, Arc<SubscriptionWorker>), Refusal> {
-        let entered = self.queue.ownership.enter(self.partition).zip(self.queue.worker(self.subscriber, self.partition));
-        entered.ok_or_else(|| Refusal::offline(format!("{} is not being delivered: see the status", self.name())))
-    }
-
     async fn interrupt_key(self, key: &[u8], is_dry_run: bool) -> Result<Interrupted, Refusal> {
         let (_guard, worker) = self.enter()?;
         Commands(&worker).interrupt_key(key, is_dry_run).await.map_err(|why| self.refusal(why))
     }
 
-    fn name(self) -> String {
-        format!("partition {} of subscriber {}", self.partition, self.subscriber)
-    }
-
     fn refusal(self, why: Uninterrupted) -> Refusal {
         match why {
-            Uninterrupted::Unskippable(why) => unskippable(why, self.queue, self.subscriber, &self.name()),
+            Uninterrupted::Unskippable(why) => self.unskippable(why),
             Uninterrupted::TooDeep => {
                 wrong_state("the message is inside a very long backlog: skip its key, or wait for its turn".to_owned())
             }

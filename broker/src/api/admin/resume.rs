@@ -1,25 +1,20 @@
-//! `resume`, which ends the waits of a subscriber or of one of its keys.
+//! `resume`, which ends all waits of a subscriber.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use futures_util::stream::{self, StreamExt};
-use hqueue_metadata::Ordering;
 use hqueue_protocol::generated::{TEndedWaits, TErrorCode};
 use hqueue_protocol::rpc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use super::subscriptions::SubscriptionAdmin;
+use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
-use crate::api::{CONCURRENT_REQUESTS, RequestContext};
-use crate::catalog::Queue;
-use crate::cluster::Feature;
-use crate::peer::calls::{CountWaits, ResumeOwnedKey};
-use crate::peer::{ask, ask_all};
+use crate::peer::ask_all;
+use crate::peer::calls::CountWaits;
 use crate::refusal::Refusal;
-use crate::subscription::{Commands, ResumeVia};
+use crate::subscription::ResumeVia;
 use crate::wire::to_i64;
 
 const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,9 +22,6 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The count is in memory, so a broker that takes longer is probably down, and must not delay the command.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a partition may take to load its record. It is less than the time for which another broker waits.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
-const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub struct Resumes {
@@ -101,69 +93,5 @@ impl Resumes {
             subscription.store_checkpoints().await;
         }
         Ok(())
-    }
-
-    /// Ends the wait of a key, which can have messages in any partition. Nothing changes if one is known to be offline.
-    pub async fn resume_key(&self, context: RequestContext, args: rpc::ResumeKeyArgs) -> Result<TEndedWaits, Refusal> {
-        let queue = self.broker.registry.find(&args.queue_name).await?;
-        let subscriber = String::from_utf8_lossy(&args.subscriber).into_owned();
-        let record = self.records.require(&queue, &subscriber).await?;
-        if record.options.ordering != Ordering::Key {
-            let message = format!("subscriber {subscriber} does not have --ordering key: resume it without --key");
-            return Err(Refusal::new(TErrorCode::WRONG_STATE, message));
-        }
-        let router = &self.broker.router;
-        router.placement().require_of_running(Feature::RESUME_KEY)?;
-        let all = ResumeOwnedKey { queue: queue.name.to_string(), subscriber, key: args.key, partitions: Vec::new() };
-        let mut parts = Vec::new();
-        for (owner, partitions) in router.by_owner(&queue, queue.partitions_or_all(&record.partitions), "nothing is resumed")? {
-            parts.push(self.resume_key_at(context, owner, ResumeOwnedKey { partitions, ..all.clone() }));
-        }
-        let waits = join_all(parts).await.into_iter().sum::<Result<u64, Refusal>>()?;
-        tracing::info!(queue = all.queue, subscriber = all.subscriber, waits, "key resumed");
-        Ok(TEndedWaits::new(to_i64(waits), true))
-    }
-
-    async fn resume_key_at(&self, context: RequestContext, owner: Option<String>, part: ResumeOwnedKey) -> Result<u64, Refusal> {
-        let Some(address) = owner else { return self.resume_key_local(context, part).await };
-        let peer = self.broker.router.peer(&address)?.dedicated(RESUME_TIMEOUT);
-        let too_old =
-            || Refusal::new(TErrorCode::WRONG_STATE, format!("broker {address} does not support resume --key: upgrade it"));
-        ask(&peer, part).await?.ok_or_else(too_old)
-    }
-
-    pub async fn resume_key_local(&self, _: RequestContext, part: ResumeOwnedKey) -> Result<u64, Refusal> {
-        let queue = self.broker.registry.find(part.queue.as_bytes()).await?;
-        let deadline = Instant::now() + LOAD_TIMEOUT;
-        let resume = |partition| self.resume_key_in(&queue, partition, &part, deadline);
-        let ended: Vec<_> =
-            stream::iter(part.partitions.clone()).map(resume).buffer_unordered(CONCURRENT_REQUESTS).collect().await;
-        ended.into_iter().sum()
-    }
-
-    async fn resume_key_in(
-        &self,
-        queue: &Queue,
-        partition: i16,
-        part: &ResumeOwnedKey,
-        deadline: Instant,
-    ) -> Result<u64, Refusal> {
-        loop {
-            // A handover waits for the guard.
-            if let Some(_guard) = queue.ownership.enter(partition)
-                && let Some(worker) = queue.worker(&part.subscriber, partition)
-                && let Some(waits) = Commands(&worker).resume_key(&part.key).await
-            {
-                if waits > 0 {
-                    self.broker.checkpoints.write_now(&worker).await;
-                }
-                return Ok(waits);
-            }
-            if Instant::now() >= deadline {
-                let place = format!("partition {partition} of subscriber {}", part.subscriber);
-                return Err(Refusal::busy(format!("{place} is not ready: see the status, and repeat the command")));
-            }
-            sleep(RETRY_DELAY).await;
-        }
     }
 }

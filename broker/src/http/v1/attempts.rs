@@ -28,6 +28,7 @@ struct AttemptQuery {
     /// A job id, a message id, or the `webhook-id` of a request.
     id: Option<String>,
     /// Only attempts that did not succeed have a topic.
+    #[serde(alias = "task")]
     topic: Option<String>,
     #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,

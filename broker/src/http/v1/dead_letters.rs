@@ -35,6 +35,7 @@ struct PageQuery {
     /// Dead-lettered before this time.
     to: Option<String>,
     /// The topic of the original message.
+    #[serde(alias = "task")]
     topic: Option<String>,
     /// The value of the `hq-key` header.
     key: Option<String>,

@@ -5,12 +5,16 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hqueue_json::{DelayedPut, Message};
+use hqueue_json::{CancelledJobs, DelayedPut, Message};
+use hqueue_protocol::generated::TJobSelector;
 use hqueue_protocol::rpc;
 use hqueue_security::Action;
 use serde::{Deserialize, Serialize};
 
-use super::extract::{Client, NoBody, NoQuery, Query, QueuePath, Result, boolean, call, invalid_field, page_size, present};
+use super::extract::{
+    Client, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, boolean, call, invalid_field, page_size, present,
+};
+use super::selector::Selector;
 use crate::http::problem::Problem;
 use crate::peer::calls::ReadDelayed;
 use crate::refusal::Refusal;
@@ -18,6 +22,7 @@ use crate::refusal::Refusal;
 routes! {
     "/queues/{queue}/delayed" => get(list_delayed).delete(cancel_named),
     "/queues/{queue}/delayed/{handle}" => get(read_delayed).delete(cancel_delayed),
+    "/queues/{queue}/cancel-delayed" => post(cancel_delayed_jobs),
 }
 
 #[derive(Deserialize)]
@@ -34,7 +39,10 @@ struct PageQuery {
     /// Return only the put with this name, or 404 if none is pending.
     #[serde(default, deserialize_with = "present")]
     name: Option<String>,
-    /// The key to which `name` belongs.
+    /// List only the puts with a message of this topic or task. A page can then be short or empty although `more` is true.
+    #[serde(alias = "task")]
+    topic: Option<String>,
+    /// The same for a key. With `name`, it is the key to which the name belongs.
     key: Option<String>,
     /// Takes the place of a key that is not UTF-8.
     key_base64: Option<String>,
@@ -71,15 +79,15 @@ async fn list_delayed(client: Client, Path(path): Path<QueuePath>, Query(query):
     let limit = page_size(query.limit)?;
     let queue_name = path.queue.clone().into_bytes();
     let mut puts = match query {
-        PageQuery { name: Some(name), key, key_base64, cursor: None, schedules: false, .. } => {
+        PageQuery { name: Some(name), key, key_base64, topic: None, cursor: None, schedules: false, .. } => {
             let args = rpc::FindNamedArgs { queue_name, name, key: exact_key(key, key_base64)?, with_message: false };
             Some(call!(client.named_puts.find(args))?)
                 .filter(|found| !found.is_empty())
                 .ok_or_else(|| not_pending(&path.queue))?
         }
-        PageQuery { name: Some(_), .. } => return Err(Problem::invalid("`name` excludes `cursor` and `schedules`")),
-        PageQuery { key: Some(_), .. } | PageQuery { key_base64: Some(_), .. } => {
-            return Err(Problem::invalid("`key` needs a `name`"));
+        PageQuery { name: Some(_), .. } => return Err(Problem::invalid("`name` excludes `cursor`, `schedules` and `topic`")),
+        PageQuery { topic: Some(_), .. } | PageQuery { key: Some(_), .. } | PageQuery { key_base64: Some(_), .. } => {
+            return search(&client, queue_name, query, limit).await.map(Json);
         }
         PageQuery { schedules: true, cursor, .. } => {
             let after_handle = cursor.unwrap_or_default();
@@ -95,6 +103,20 @@ async fn list_delayed(client: Client, Path(path): Path<QueuePath>, Query(query):
     puts.truncate(limit.into());
     let cursor = puts.last().and_then(|put| put.handle.clone());
     Ok(Json(DelayedPage { delayed: puts.into_iter().map(DelayedPut::from).collect(), cursor, more }))
+}
+
+async fn search(client: &Client, queue_name: Vec<u8>, query: PageQuery, limit: u16) -> Result<DelayedPage> {
+    let key = Some(exact_key(query.key, query.key_base64)?).filter(|key| !key.is_empty());
+    let args = rpc::SelectDelayedArgs {
+        queue_name,
+        selector: TJobSelector::new(query.topic.map(String::into_bytes), key),
+        only_schedules: query.schedules,
+        cursor: query.cursor.unwrap_or_default(),
+        limit: limit.into(),
+    };
+    let page = call!(client.delayed_jobs.list(args))?;
+    let delayed = page.puts.into_iter().flatten().map(DelayedPut::from).collect();
+    Ok(DelayedPage { delayed, more: page.cursor.is_some(), cursor: page.cursor })
 }
 
 #[derive(Deserialize)]
@@ -198,6 +220,41 @@ async fn cancel_named(
         key: exact_key(query.key, query.key_base64)?,
     };
     if call!(client.named_puts.cancel(args))? { Ok(StatusCode::NO_CONTENT) } else { Err(not_pending(&path.queue)) }
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+struct CancelQuery {
+    /// Count the jobs, and change nothing.
+    #[serde(default, deserialize_with = "boolean")]
+    dry_run: bool,
+    /// From the previous response. Keep the body the same.
+    cursor: Option<String>,
+}
+
+/// Cancel the delayed jobs of a topic or key, but no schedules
+#[cfg_attr(test, utoipa::path(
+    post,
+    path = "/queues/{queue}/cancel-delayed",
+    params(QueuePath, CancelQuery),
+    request_body = Selector,
+    responses((status = 200, body = CancelledJobs))
+))]
+async fn cancel_delayed_jobs(
+    client: Client,
+    Path(path): Path<QueuePath>,
+    Query(query): Query<CancelQuery>,
+    JsonBody(body): JsonBody<Selector>,
+) -> Result<Json<CancelledJobs>> {
+    let args = rpc::CancelDelayedJobsArgs {
+        queue_name: path.queue.into(),
+        selector: body.into(),
+        cursor: query.cursor.unwrap_or_default(),
+        dry_run: query.dry_run,
+    };
+    Ok(Json(call!(client.delayed_jobs.cancel(args))?.into()))
 }
 
 /// An empty key means none.

@@ -1,18 +1,21 @@
-//! Listing a subscriber's running and waiting jobs, stopping them, and running one now.
+//! Listing a subscriber's unfinished jobs, setting them aside, and ending their waits.
 
 use axum::Json;
 use axum::extract::Path;
-use hqueue_json::Jobs;
+use hqueue_json::{Jobs, SkippedJobs};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, DryRun, JsonBody, NoQuery, Query, Result, SubscriberPath, call, page_size, parse};
 use super::invalid_body::Example;
+use super::selector::Selector;
 use crate::http::problem::Problem;
 use crate::wire::wire_id;
 
 routes! {
     "/queues/{queue}/subscribers/{subscriber}/jobs" => get(list_jobs),
+    "/queues/{queue}/subscribers/{subscriber}/skip-jobs" => post(skip_jobs),
+    "/queues/{queue}/subscribers/{subscriber}/resume-jobs" => post(resume_jobs),
     "/queues/{queue}/subscribers/{subscriber}/interrupt" => post(interrupt),
     "/queues/{queue}/subscribers/{subscriber}/resume-message" => post(resume_message),
 }
@@ -25,8 +28,11 @@ struct JobQuery {
     /// The length of each list.
     #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,
-    /// List only the jobs of this topic or task.
+    /// List only the jobs of this topic or task, including queued ones, and count them.
+    #[serde(alias = "task")]
     topic: Option<String>,
+    /// The same for a key. It needs the `consume` grant.
+    key: Option<String>,
 }
 
 /// List the messages that a subscriber is running, and those that wait for another attempt
@@ -40,11 +46,62 @@ async fn list_jobs(client: Client, Path(path): Path<SubscriberPath>, Query(query
     let limit = page_size(query.limit)?.into();
     let queue_name = path.queue.into();
     let subscriber = path.subscriber.into();
-    let jobs = match query.topic.map(String::into_bytes) {
-        Some(topic) => call!(client.jobs.list_topic(rpc::ListTopicJobsArgs { queue_name, subscriber, topic, limit })),
-        None => call!(client.jobs.list(rpc::ListJobsArgs { queue_name, subscriber, limit })),
+    let jobs = match query {
+        JobQuery { topic: None, key: None, .. } => call!(client.jobs.list(rpc::ListJobsArgs { queue_name, subscriber, limit })),
+        JobQuery { topic, key, .. } => {
+            let selector = Selector { topic, key }.into();
+            call!(client.jobs.select(rpc::SelectJobsArgs { queue_name, subscriber, selector, limit }))
+        }
     }?;
     Ok(Json(jobs.into()))
+}
+
+/// Dead-letter the unfinished jobs of a topic or key
+#[cfg_attr(test, utoipa::path(
+    post,
+    path = "/queues/{queue}/subscribers/{subscriber}/skip-jobs",
+    params(SubscriberPath, DryRun),
+    request_body = Selector,
+    responses((status = 200, body = SkippedJobs))
+))]
+async fn skip_jobs(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    Query(query): Query<DryRun>,
+    JsonBody(body): JsonBody<Selector>,
+) -> Result<Json<SkippedJobs>> {
+    let args = rpc::SkipJobsArgs {
+        queue_name: path.queue.into(),
+        subscriber: path.subscriber.into(),
+        selector: body.into(),
+        dry_run: query.dry_run,
+    };
+    Ok(Json(call!(client.selected_jobs.skip(args))?.into()))
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+struct ResumedJobs {
+    /// The number of waits that have been ended so far.
+    waits: i64,
+}
+
+/// End the waits of a topic's or key's jobs, but not a pause
+#[cfg_attr(test, utoipa::path(
+    post,
+    path = "/queues/{queue}/subscribers/{subscriber}/resume-jobs",
+    params(SubscriberPath),
+    request_body = Selector,
+    responses((status = 200, body = ResumedJobs))
+))]
+async fn resume_jobs(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    _: NoQuery,
+    JsonBody(body): JsonBody<Selector>,
+) -> Result<Json<ResumedJobs>> {
+    let args = rpc::ResumeJobsArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), selector: body.into() };
+    Ok(Json(ResumedJobs { waits: call!(client.selected_jobs.resume(args))?.waits.unwrap_or_default() }))
 }
 
 /// Either `partition` and `id`, or `key`.

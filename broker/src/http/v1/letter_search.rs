@@ -31,6 +31,7 @@ pub(super) struct DeadLetterFilter {
     /// Dead-lettered before this time.
     pub to: Option<String>,
     /// The topic of the original message.
+    #[serde(alias = "task")]
     pub topic: Option<String>,
     /// The value of the `hq-key` header.
     pub key: Option<String>,

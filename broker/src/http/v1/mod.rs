@@ -39,6 +39,7 @@ mod publish_many;
 mod publish_raw;
 mod pull;
 mod queues;
+mod selector;
 mod subscribers;
 mod tar;
 mod task_history;

@@ -174,7 +174,7 @@ async fn resume_key(
     JsonBody(body): JsonBody<ResumeKey>,
 ) -> Result<Json<ResumedKey>> {
     let args = rpc::ResumeKeyArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), key: body.key.into() };
-    Ok(Json(ResumedKey { waits: call!(client.resumes.resume_key(args))?.waits.unwrap_or_default() }))
+    Ok(Json(ResumedKey { waits: call!(client.selected_jobs.resume_key(args))?.waits.unwrap_or_default() }))
 }
 
 #[derive(Deserialize)]
@@ -357,6 +357,6 @@ async fn skip_key(
         key: body.key.into(),
         dry_run: query.dry_run,
     };
-    let skipped = call!(client.key_skips.skip(args))?;
+    let skipped = call!(client.selected_jobs.skip_key(args))?;
     Ok(Json(SkippedKey { messages: skipped.messages.unwrap_or_default(), remaining: skipped.remaining.unwrap_or_default() }))
 }

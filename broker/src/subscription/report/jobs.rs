@@ -1,4 +1,4 @@
-//! Running and waiting messages as `hqueue jobs` lists them. Their JSON is sent between brokers.
+//! Unfinished messages as `hqueue jobs` lists them. Their JSON is sent between brokers.
 
 use std::cmp::Reverse;
 
@@ -29,6 +29,7 @@ pub enum Stage {
     Retrying { due_ms: i64 },
     Deferred { due_ms: i64 },
     Blocked,
+    Queued,
 }
 
 /// The first jobs of each list.
@@ -38,6 +39,20 @@ pub struct Jobs {
     pub waiting: Vec<Job>,
     pub has_more_running: bool,
     pub has_more_waiting: bool,
+}
+
+/// The jobs of several partitions, with their backlog if that was asked for.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FoundJobs {
+    #[serde(flatten)]
+    pub tried: Jobs,
+    pub queued: Vec<Job>,
+    pub has_more_queued: bool,
+    /// All unfinished jobs that match.
+    pub matching: u64,
+    /// The number of partitions that were counted to their end.
+    pub counted_partitions: usize,
 }
 
 impl Job {
@@ -50,7 +65,7 @@ impl Job {
         let urgency = match self.stage {
             Stage::Running { age_ms, .. } => age_ms,
             Stage::Retrying { due_ms } | Stage::Deferred { due_ms } => due_ms.saturating_neg(),
-            Stage::Blocked => i64::MIN,
+            Stage::Blocked | Stage::Queued => i64::MIN,
         };
         (Reverse(urgency), self.id, self.partition)
     }
@@ -61,6 +76,16 @@ impl Jobs {
     pub fn merge(&mut self, other: Self, limit: usize) {
         self.has_more_running |= keep_first(&mut self.running, other.running, limit) || other.has_more_running;
         self.has_more_waiting |= keep_first(&mut self.waiting, other.waiting, limit) || other.has_more_waiting;
+    }
+}
+
+impl FoundJobs {
+    /// Adds the jobs of other partitions, and keeps the first `limit` of each list.
+    pub fn merge(&mut self, other: Self, limit: usize) {
+        self.tried.merge(other.tried, limit);
+        self.has_more_queued |= keep_first(&mut self.queued, other.queued, limit) || other.has_more_queued;
+        self.matching += other.matching;
+        self.counted_partitions += other.counted_partitions;
     }
 }
 

@@ -33,7 +33,7 @@ pub use entry::{LogEntry, Mover, What};
 pub use failure_file::FailureFile;
 pub use failures::{FailedCall, Failures, HeldTrace, Kept};
 pub use history::{Journal, StoredPast, Unstored};
-pub use jobs::{Job, Jobs, Stage};
+pub use jobs::{FoundJobs, Job, Jobs, Stage};
 pub use reporter::{LOSS_SHOWN_MS, LastError, Reporter};
 pub use standing::{Doubt, InFlightCall, Standing};
 pub use task_figures::{CallTally, TaskFigures};

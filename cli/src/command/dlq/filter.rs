@@ -1,11 +1,11 @@
 //! The flags that select dead letters by time, topic, key and error.
 
-use std::ffi::OsString;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use hqueue::{DeadLetter, KEY_HEADER, Position};
 
+use crate::command::selector::SelectorFlags;
 use crate::failure::Failure;
 
 #[derive(Args, Debug, Default, PartialEq)]
@@ -16,12 +16,8 @@ pub(super) struct LetterFilter {
     /// Select messages that were dead-lettered before this time.
     #[arg(long, aliases = ["to", "until"], value_name = "TIME", allow_hyphen_values = true, conflicts_with = "ids")]
     stop: Option<Position>,
-    /// Select dead letters whose message has exactly this topic.
-    #[arg(long, value_name = "TOPIC", conflicts_with = "ids")]
-    topic: Option<OsString>,
-    /// Select dead letters with exactly this key.
-    #[arg(long, value_name = "KEY", conflicts_with = "ids")]
-    key: Option<OsString>,
+    #[command(flatten)]
+    selector: SelectorFlags,
     /// Select dead letters whose last error contains this text. Letter case matters.
     #[arg(long, value_name = "TEXT", conflicts_with = "ids")]
     error: Option<String>,
@@ -47,11 +43,14 @@ impl LetterFilter {
         if period.is_empty() {
             return Err(Failure::usage("--start must be before --stop"));
         }
+        let selector = self.selector.read();
+        // An empty key is taken literally here, so that a script with an unset variable does not drop all letters without a key.
+        let has_empty_key = selector.key.as_ref().is_some_and(Vec::is_empty);
         Ok(move |letter: &DeadLetter| {
             let key = letter.message.headers.iter().find(|(name, _)| name == KEY_HEADER).map(|(_, key)| &**key);
             period.contains(&letter.since_ms)
-                && self.topic.as_ref().is_none_or(|wanted| *letter.message.topic == *wanted.as_encoded_bytes())
-                && self.key.as_ref().is_none_or(|wanted| key == Some(wanted.as_encoded_bytes()))
+                && selector.matches(&letter.message.topic, key)
+                && (!has_empty_key || key.is_some_and(<[u8]>::is_empty))
                 && self.error.as_ref().is_none_or(|text| letter.last_error.contains(text))
         })
     }

@@ -46,6 +46,7 @@ pub(crate) struct Dlq {
     /// The ids to redrive or drop, as shown by list, or job ids.
     ///
     /// "-" reads ids, or lines of list, from standard input. If that input is empty, nothing is selected.
+    #[arg(conflicts_with_all = ["topic", "key"])]
     ids: Vec<IdArgument>,
     /// Look for the ids only in this partition, instead of all.
     ///

@@ -49,7 +49,7 @@ pub(crate) struct Put {
     /// Give the messages this topic, of 1 to 255 bytes.
     ///
     /// Subscribers and scans can filter by it. A topic does not have to be created first.
-    #[arg(long, value_name = "T", value_parser = values::topic())]
+    #[arg(long, visible_alias = "task", value_name = "T", value_parser = values::topic())]
     topic: OsString,
     /// Put into this partition, numbered from 0.
     ///

@@ -117,6 +117,7 @@ const (
 	DelayedPutTimeZone    = 10
 	DelayedPutEveryMs     = 11
 	DelayedPutMessage     = 12
+	DelayedPutMatching    = 13
 )
 
 // TRunningJob
@@ -453,11 +454,44 @@ const (
 
 // TJobs
 const (
-	JobsRunning     = 1
-	JobsWaiting     = 2
-	JobsMoreRunning = 3
-	JobsMoreWaiting = 4
-	JobsWarnings    = 5
+	JobsRunning       = 1
+	JobsWaiting       = 2
+	JobsMoreRunning   = 3
+	JobsMoreWaiting   = 4
+	JobsWarnings      = 5
+	JobsQueued        = 6
+	JobsMoreQueued    = 7
+	JobsMatching      = 8
+	JobsMatchingExact = 9
+)
+
+// TJobSelector
+const (
+	JobSelectorTopic = 1
+	JobSelectorKey   = 2
+)
+
+// TSkippedJobs
+const (
+	SkippedJobsMessages     = 1
+	SkippedJobsRemaining    = 2
+	SkippedJobsExact        = 3
+	SkippedJobsDelayed      = 4
+	SkippedJobsDelayedExact = 5
+)
+
+// TDelayedPage
+const (
+	DelayedPagePuts   = 1
+	DelayedPageCursor = 2
+)
+
+// TCancelledJobs
+const (
+	CancelledJobsMessages  = 1
+	CancelledJobsSchedules = 2
+	CancelledJobsMixed     = 3
+	CancelledJobsCursor    = 4
 )
 
 // TResent
@@ -541,6 +575,8 @@ const (
 	TaskStatusLastErrorPartition = 10
 	TaskStatusLastErrorID        = 11
 	TaskStatusDeadLetters        = 12
+	TaskStatusWorkload           = 13
+	TaskStatusSkipped            = 14
 )
 
 // TWorkerStatus
@@ -1280,6 +1316,46 @@ const (
 	ListTopicJobsArgsSubscriber = 2
 	ListTopicJobsArgsTopic      = 3
 	ListTopicJobsArgsLimit      = 4
+)
+
+// The arguments of selectJobs
+const (
+	SelectJobsArgsQueueName  = 1
+	SelectJobsArgsSubscriber = 2
+	SelectJobsArgsSelector   = 3
+	SelectJobsArgsLimit      = 4
+)
+
+// The arguments of skipJobs
+const (
+	SkipJobsArgsQueueName  = 1
+	SkipJobsArgsSubscriber = 2
+	SkipJobsArgsSelector   = 3
+	SkipJobsArgsDryRun     = 4
+)
+
+// The arguments of resumeJobs
+const (
+	ResumeJobsArgsQueueName  = 1
+	ResumeJobsArgsSubscriber = 2
+	ResumeJobsArgsSelector   = 3
+)
+
+// The arguments of selectDelayed
+const (
+	SelectDelayedArgsQueueName     = 1
+	SelectDelayedArgsSelector      = 2
+	SelectDelayedArgsOnlySchedules = 3
+	SelectDelayedArgsCursor        = 4
+	SelectDelayedArgsLimit         = 5
+)
+
+// The arguments of cancelDelayedJobs
+const (
+	CancelDelayedJobsArgsQueueName = 1
+	CancelDelayedJobsArgsSelector  = 2
+	CancelDelayedJobsArgsCursor    = 3
+	CancelDelayedJobsArgsDryRun    = 4
 )
 
 // The arguments of addDeadLetter

@@ -97,6 +97,7 @@ final class FieldIds {
   static final int DELAYED_PUT_TIME_ZONE = 10;
   static final int DELAYED_PUT_EVERY_MS = 11;
   static final int DELAYED_PUT_MESSAGE = 12;
+  static final int DELAYED_PUT_MATCHING = 13;
 
   // TRunningJob
   static final int RUNNING_JOB_PUSH_ID = 1;
@@ -380,6 +381,31 @@ final class FieldIds {
   static final int JOBS_MORE_RUNNING = 3;
   static final int JOBS_MORE_WAITING = 4;
   static final int JOBS_WARNINGS = 5;
+  static final int JOBS_QUEUED = 6;
+  static final int JOBS_MORE_QUEUED = 7;
+  static final int JOBS_MATCHING = 8;
+  static final int JOBS_MATCHING_EXACT = 9;
+
+  // TJobSelector
+  static final int JOB_SELECTOR_TOPIC = 1;
+  static final int JOB_SELECTOR_KEY = 2;
+
+  // TSkippedJobs
+  static final int SKIPPED_JOBS_MESSAGES = 1;
+  static final int SKIPPED_JOBS_REMAINING = 2;
+  static final int SKIPPED_JOBS_EXACT = 3;
+  static final int SKIPPED_JOBS_DELAYED = 4;
+  static final int SKIPPED_JOBS_DELAYED_EXACT = 5;
+
+  // TDelayedPage
+  static final int DELAYED_PAGE_PUTS = 1;
+  static final int DELAYED_PAGE_CURSOR = 2;
+
+  // TCancelledJobs
+  static final int CANCELLED_JOBS_MESSAGES = 1;
+  static final int CANCELLED_JOBS_SCHEDULES = 2;
+  static final int CANCELLED_JOBS_MIXED = 3;
+  static final int CANCELLED_JOBS_CURSOR = 4;
 
   // TResent
   static final int RESENT_ACCEPTED = 1;
@@ -447,6 +473,8 @@ final class FieldIds {
   static final int TASK_STATUS_LAST_ERROR_PARTITION = 10;
   static final int TASK_STATUS_LAST_ERROR_ID = 11;
   static final int TASK_STATUS_DEAD_LETTERS = 12;
+  static final int TASK_STATUS_WORKLOAD = 13;
+  static final int TASK_STATUS_SKIPPED = 14;
 
   // TWorkerStatus
   static final int WORKER_STATUS_NAME = 1;
@@ -986,6 +1014,36 @@ final class FieldIds {
   static final int LIST_TOPIC_JOBS_ARGS_SUBSCRIBER = 2;
   static final int LIST_TOPIC_JOBS_ARGS_TOPIC = 3;
   static final int LIST_TOPIC_JOBS_ARGS_LIMIT = 4;
+
+  // The arguments of selectJobs
+  static final int SELECT_JOBS_ARGS_QUEUE_NAME = 1;
+  static final int SELECT_JOBS_ARGS_SUBSCRIBER = 2;
+  static final int SELECT_JOBS_ARGS_SELECTOR = 3;
+  static final int SELECT_JOBS_ARGS_LIMIT = 4;
+
+  // The arguments of skipJobs
+  static final int SKIP_JOBS_ARGS_QUEUE_NAME = 1;
+  static final int SKIP_JOBS_ARGS_SUBSCRIBER = 2;
+  static final int SKIP_JOBS_ARGS_SELECTOR = 3;
+  static final int SKIP_JOBS_ARGS_DRY_RUN = 4;
+
+  // The arguments of resumeJobs
+  static final int RESUME_JOBS_ARGS_QUEUE_NAME = 1;
+  static final int RESUME_JOBS_ARGS_SUBSCRIBER = 2;
+  static final int RESUME_JOBS_ARGS_SELECTOR = 3;
+
+  // The arguments of selectDelayed
+  static final int SELECT_DELAYED_ARGS_QUEUE_NAME = 1;
+  static final int SELECT_DELAYED_ARGS_SELECTOR = 2;
+  static final int SELECT_DELAYED_ARGS_ONLY_SCHEDULES = 3;
+  static final int SELECT_DELAYED_ARGS_CURSOR = 4;
+  static final int SELECT_DELAYED_ARGS_LIMIT = 5;
+
+  // The arguments of cancelDelayedJobs
+  static final int CANCEL_DELAYED_JOBS_ARGS_QUEUE_NAME = 1;
+  static final int CANCEL_DELAYED_JOBS_ARGS_SELECTOR = 2;
+  static final int CANCEL_DELAYED_JOBS_ARGS_CURSOR = 3;
+  static final int CANCEL_DELAYED_JOBS_ARGS_DRY_RUN = 4;
 
   // The arguments of addDeadLetter
   static final int ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;

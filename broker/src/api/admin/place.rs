@@ -1,0 +1,67 @@
+//! Reaches the partition in which a command about jobs is carried out, and explains why it was refused there.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_protocol::generated::TErrorCode;
+
+use crate::catalog::Queue;
+use crate::cluster::Stay;
+use crate::peer::{Peer, Question, ask};
+use crate::refusal::Refusal;
+use crate::subscription::{KeyUnskippable, SubscriptionWorker};
+
+/// More than a worker takes to read its partition and wait for the letters, and less than a client's timeout of 30 s.
+pub(super) const PEER_TIMEOUT: Duration = Duration::from_secs(28);
+
+/// A subscriber's partition on this broker.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    pub queue: &'a Queue,
+    pub subscriber: &'a str,
+    pub partition: i16,
+}
+
+impl Place<'_> {
+    /// Returns a guard for which a handover waits, and the worker.
+    pub(super) fn enter(self) -> Result<(Stay, Arc<SubscriptionWorker>), Refusal> {
+        let entered = self.queue.ownership.enter(self.partition).zip(self.queue.worker(self.subscriber, self.partition));
+        entered.ok_or_else(|| Refusal::offline(format!("{} is not being delivered: see the status", self.name())))
+    }
+
+    pub(super) fn name(self) -> String {
+        format!("partition {} of subscriber {}", self.partition, self.subscriber)
+    }
+
+    pub(super) fn unskippable(self, why: KeyUnskippable) -> Refusal {
+        let place = self.name();
+        match why {
+            KeyUnskippable::NotKeyed => not_keyed(self.subscriber),
+            KeyUnskippable::NoDeadLetterQueue => wrong_state(format!("queue {} has no dead-letter queue", self.queue.name)),
+            KeyUnskippable::SpanIsFull => {
+                wrong_state(format!("{place} cannot be read to its end: raise --max-span with set_subscriber"))
+            }
+            KeyUnskippable::NotYet => Refusal::busy(format!("{place} is still being read: repeat the command")),
+            KeyUnskippable::TooManySkips => wrong_state(format!(
+                "{place} has too many unfinished skips: repeat the command when their jobs have become dead letters"
+            )),
+            KeyUnskippable::NotStored => Refusal::busy(format!(
+                "the skip applies to {place}, but could not be stored, so a restart would undo it: repeat the command"
+            )),
+        }
+    }
+}
+
+/// Has another broker carry out its part of a command.
+pub(super) async fn ask_owner<Q: Question>(owner: &Peer, part: Q) -> Result<Q::Answer, Refusal> {
+    let too_old = || wrong_state(format!("broker {} does not support this command: upgrade it", owner.address()));
+    ask(owner, part).await?.ok_or_else(too_old)
+}
+
+pub(super) fn not_keyed(subscriber: &str) -> Refusal {
+    wrong_state(format!("subscriber {subscriber} does not have --ordering key: skip single messages with --partition"))
+}
+
+pub(super) fn wrong_state(message: String) -> Refusal {
+    Refusal::new(TErrorCode::WRONG_STATE, message)
+}
