@@ -30,6 +30,8 @@ pub struct Batch {
     pub is_adopted: bool,
     /// Its worker has given no result that counts, although the messages may have run.
     pub is_in_doubt: bool,
+    /// It is at its last attempt, but its worker was told otherwise because of its task's outage. A failure then does not count.
+    pub is_spared: bool,
     pub epoch: Option<Epoch>,
     pub may_have_run: bool,
     /// The policy of all its messages, if its worker has named its tasks.
@@ -65,6 +67,7 @@ impl Batch {
             has_overtaken: false,
             is_adopted: false,
             is_in_doubt: false,
+            is_spared: false,
             epoch,
             may_have_run,
             task: None,
@@ -94,6 +97,7 @@ impl Batch {
             has_overtaken: is_ahead,
             is_adopted: true,
             is_in_doubt: false,
+            is_spared: false,
             epoch,
             may_have_run: true,
             task: None,

@@ -52,15 +52,16 @@ impl<'a, 'f> Caller<'a, 'f> {
                 && gate.is_open(partition)
                 && endpoint.scheduler().health.takes_calls(Instant::now())
         };
-        let batch = &*self.flight.batch;
         let context = self.flight.context;
-        let is_final = || batch.is_last_attempt(&context.options()) && !context.group.would_spare(&**self.flight.source, batch);
+        let is_last = self.flight.batch.task.is_some() && self.flight.batch.is_last_attempt(&context.options());
+        self.flight.batch.is_spared = is_last && context.group.spares(&**self.flight.source, self.flight.batch);
+        let batch = &*self.flight.batch;
         let call = Outgoing {
             bodies: batch.share(),
             partition,
             messages: batch.messages,
             attempt: batch.attempts.saturating_add(1),
-            is_last_attempt: batch.task.map(|_| batch.is_redelivery || is_final()),
+            is_last_attempt: batch.task.map(|_| batch.is_redelivery || (is_last && !batch.is_spared)),
             epoch: batch.epoch,
             may_have_run: batch.may_have_run,
             may_continue: &may_continue,

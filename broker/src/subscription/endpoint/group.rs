@@ -227,6 +227,7 @@ impl EndpointGroup {
             has_substitute,
             always_counts: batch.own_attempts().is_some(),
             holds_up_others,
+            is_spared: batch.is_spared,
             waiting: scheduler.ready.len(),
         };
         let now = Instant::now();

@@ -40,6 +40,8 @@ pub struct Case<'a> {
     pub always_counts: bool,
     /// Later jobs wait for the first message.
     pub holds_up_others: bool,
+    /// Its push has said that a failure is not final, although no further attempt is left.
+    pub is_spared: bool,
     /// The length of the endpoint's ready queue.
     pub waiting: usize,
 }
@@ -158,7 +160,8 @@ impl Judge<'_> {
         if !(may_count && (self.has_evidence || (is_own_error && self.streak.admits(self.case.first, self.now)))) {
             return Reply::Failed(self.failure(false));
         }
-        if !self.charge_task() && !self.case.holds_up_others {
+        let is_charged = self.charge_task() || self.case.holds_up_others;
+        if !is_charged || self.case.is_spared {
             return Reply::Failed(Failure { is_spared: true, ..self.failure(false) });
         }
         if !self.has_evidence {

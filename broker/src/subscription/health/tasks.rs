@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use hqueue_delivery::{TopicId, has_task_outages};
+use hqueue_delivery::{Suspicion, TopicId, has_task_outages};
 use hqueue_metadata::SubscriptionOptions;
 use tokio::time::Instant;
 
@@ -47,9 +47,14 @@ impl TaskHealth {
         since.is_some() && self.accepted > since
     }
 
-    /// Whether there is neither such evidence nor room for the job in the streak.
-    pub fn spares(&self, place: Place, since: Option<Instant>, now: Instant) -> bool {
-        !self.has_worked(since) && !self.streak.admits(place, now)
+    /// Whether a push that would be a job's last attempt is not, because there is neither such evidence nor room in the streak.
+    ///
+    /// After a lone success, all jobs that have sat out the outage want the free places at once. Each has to win its place by another
+    /// failure, so that none is told of a last attempt which then does not count.
+    pub fn spares(&self, place: Place, suspicion: Suspicion, attempts: u32, now: Instant) -> bool {
+        let has_waited = suspicion.failures > attempts.saturating_add(suspicion.losses.into());
+        let has_place = self.streak.admits(place, now) && (!has_waited || self.streak.charged().any(|other| other == place));
+        !self.has_worked(suspicion.since) && !has_place
     }
 
     /// Notes that a partition waits for the task's next success.
@@ -144,6 +149,12 @@ impl TaskHealths {
         let fails_alone =
             |health: &TaskHealth| health.failing_since.is_some() && health.failing_since < subscriber.last_success();
         self.is_enabled && self.tasks.values().any(|health| fails_alone(health) && !health.streak.has_room(now))
+    }
+
+    /// The failing tasks whose own streak, or the subscriber's, has no room for another job.
+    pub fn at_limit(&self, subscriber: &FailureStreak, now: Instant) -> BTreeSet<TopicId> {
+        let failing = self.tasks.iter().filter(|(_, health)| self.is_enabled && health.failing_since.is_some());
+        failing.filter(|(_, health)| !health.streak.has_room(now) || !subscriber.has_room(now)).map(|(task, _)| *task).collect()
     }
 
     /// The jobs of all tasks that were charged and are not known to be finished.

@@ -58,6 +58,7 @@ impl Fixture {
             has_substitute,
             always_counts: false,
             holds_up_others: false,
+            is_spared: false,
             waiting: 0,
         };
         let now = self.tick();

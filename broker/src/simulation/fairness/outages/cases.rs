@@ -14,8 +14,8 @@ use crate::simulation::fairness::scene::WARM_UP;
 use crate::simulation::fairness::workload::{Job, Key};
 use crate::simulation::seeds::{seeds, simulate};
 
-const SECOND: Duration = Duration::from_secs(1);
-const DAY: i64 = 86_400;
+pub(super) const SECOND: Duration = Duration::from_secs(1);
+pub(super) const DAY: i64 = 86_400;
 
 /// Creates a queue with a partition for each broker, and breaks [`BROKEN`].
 async fn create<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i64, options: &[(&str, &str)]) -> Shop<'a> {
@@ -41,14 +41,14 @@ async fn create<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i64, options
 }
 
 /// The same, with a worker for both tasks.
-async fn open<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i64, options: &[(&str, &str)]) -> Shop<'a> {
+pub(super) async fn open<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i64, options: &[(&str, &str)]) -> Shop<'a> {
     let mut shop = create(cluster, brokers, ttl_seconds, options).await;
     shop.add_worker(4, [BROKEN, STEADY]);
     sleep(WARM_UP).await;
     shop
 }
 
-fn jobs(task: usize, customers: Range<usize>) -> Vec<Job> {
+pub(super) fn jobs(task: usize, customers: Range<usize>) -> Vec<Job> {
     customers.map(|customer| Job::new(task, Key::Customer(customer), Duration::ZERO, Duration::ZERO)).collect()
 }
 
@@ -94,6 +94,26 @@ fn the_limit_holds_for_a_task_with_its_own_slots() {
         assert_eq!(shop.recover().await.len(), MAX_DEAD);
         // The second slot may have been pushed while the last place was still free.
         assert!((MAX_DEAD..=MAX_DEAD + 1).contains(&shop.state.lock().final_failures));
+    });
+}
+
+#[test]
+fn a_failure_is_final_exactly_if_its_push_has_said_so() {
+    simulate(seeds(2), async || {
+        let cluster = Cluster::default();
+        let _broker = Broker::start_alone(&cluster).await;
+        let shop = open(&cluster, 1, DAY, &[("max-attempts", "3"), ("retry-min", "200ms"), ("retry-max", "1s")]).await;
+        shop.put(&jobs(BROKEN, 0..60)).await;
+        keep_working(&shop, 10).await;
+        for customer in 100..103 {
+            let lucky = shop.state.lock().jobs.len();
+            shop.state.lock().lucky = Some(lucky);
+            shop.put(&jobs(BROKEN, customer..customer + 1)).await;
+            keep_working(&shop, 7).await;
+        }
+        let letters = shop.recover().await.len();
+        assert!(letters > MAX_DEAD);
+        assert_eq!(shop.state.lock().final_failures, letters);
     });
 }
 

@@ -23,6 +23,8 @@ use crate::simulation::world::host::Host;
 pub(super) struct State {
     /// The jobs of these tasks fail at once.
     pub(super) broken: BTreeSet<usize>,
+    /// This job succeeds all the same.
+    pub(super) lucky: Option<usize>,
     /// A job's `start` is that of its successful run.
     pub(super) jobs: Vec<Job>,
     /// When each job has failed, by its index.
@@ -46,7 +48,7 @@ pub(super) struct Shop<'a> {
 impl State {
     fn run(&mut self, index: usize, is_last: bool, now: Duration) -> (Duration, Option<TPushFailure>) {
         let job = &mut self.jobs[index];
-        if self.broken.contains(&job.task) {
+        if self.broken.contains(&job.task) && self.lucky != Some(index) {
             self.failures.entry(index).or_default().push(now);
             self.final_failures += usize::from(is_last);
             return (Duration::ZERO, Some(TPushFailure::FAILED));

@@ -93,12 +93,16 @@ impl EndpointGroup {
         has_task_worked && endpoint.scheduler().health.has_worked(since)
     }
 
-    /// Whether the outage of its task would keep a failure of this batch from counting.
-    pub fn would_spare(&self, source: &dyn Source, batch: &Batch) -> bool {
+    /// Decides whether the outage of its task spares a batch its last attempt.
+    pub fn spares(&self, source: &dyn Source, batch: &Batch) -> bool {
         let Some(task) = self.judged_task(batch).filter(|_| batch.own_attempts().is_none()) else { return false };
         let place = (source.partition(), batch.first);
-        let is_at_limit =
-            self.inner.lock().tasks.get(task).is_some_and(|health| health.spares(place, batch.suspicion.since, Instant::now()));
+        let is_at_limit = self
+            .inner
+            .lock()
+            .tasks
+            .get(task)
+            .is_some_and(|health| health.spares(place, batch.suspicion, batch.attempts, Instant::now()));
         is_at_limit && !source.holds_up_others(batch.first)
     }
 
@@ -106,6 +110,12 @@ impl EndpointGroup {
     pub fn spares_jobs(&self) -> bool {
         let inner = self.inner.lock();
         inner.tasks.spares_jobs(&inner.streak, Instant::now())
+    }
+
+    /// The tasks whose further failures do not count as attempts.
+    pub fn tasks_at_limit(&self) -> BTreeSet<TopicId> {
+        let inner = self.inner.lock();
+        inner.tasks.at_limit(&inner.streak, Instant::now())
     }
 
     /// Also logs if the task, which comes with its name, has started failing alone.
