@@ -23,6 +23,7 @@ mod rate;
 mod record;
 mod registration;
 mod selection;
+mod skip;
 mod store;
 mod subscriber;
 mod subscription;
@@ -48,6 +49,7 @@ pub use queue::{FormerPartitions, FormerTtl, FullPolicy, QueueRecord, QueueState
 pub use record::{Record, Versioned};
 pub use registration::RegistrationWriter;
 pub use selection::{SelectedRun, Selection};
+pub use skip::PendingSkip;
 pub use store::MetadataStore;
 pub use subscriber::SubscriberRecord;
 pub use subscription::SubscriptionRecord;

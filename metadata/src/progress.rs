@@ -9,6 +9,7 @@ use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
 
 use crate::record::from_json;
+use crate::skip::{PendingSkip, SkipFields};
 use crate::{Checkpoint, Selection};
 
 /// The state of delivery after the checkpoint.
@@ -50,6 +51,7 @@ pub struct Progress {
     pub epoch: Option<StoredEpoch>,
     /// The unfinished messages up to this one may have run without a known result.
     pub started_to: Option<MessageId>,
+    pub skips: Vec<PendingSkip>,
 }
 
 /// The epoch of the pushes to workers.
@@ -143,6 +145,8 @@ struct Fields {
     epoch_to: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     started_to: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    skips: Vec<SkipFields>,
 }
 
 impl Fields {
@@ -208,6 +212,7 @@ impl Progress {
                 epoch: self.epoch.map(|epoch| Record::new(epoch.token, checkpoint)),
                 epoch_to: self.epoch.and_then(|epoch| epoch.last).map(|id| id.to_string()),
                 started_to: self.started_to.map(|id| id.to_string()),
+                skips: self.skips.iter().map(SkipFields::new).collect(),
                 finished: self.first(ranges, checkpoint.id),
             };
             let payload = checkpoint.to_payload_with(fields);
@@ -234,6 +239,7 @@ impl Progress {
             jobs: fields.jobs.iter().filter_map(|(worker, ids)| parse_jobs(worker, ids)).collect(),
             discards: fields.discarded.unwrap_or_default(),
             replayed: fields.replayed,
+            skips: fields.skips.iter().filter_map(SkipFields::parse).collect(),
             selected: fields.selected.filter(Selection::is_valid),
             started_to: fields.started_to.and_then(|id| id.parse().ok()),
             ..progress

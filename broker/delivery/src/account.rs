@@ -82,7 +82,7 @@ impl Account {
     pub fn add_seek(&mut self, room: Room<'_>, checkpoint: MessageId, to: MessageId, earlier: Option<&Census>, is_known: bool) {
         let Room { lanes, record, cursor, .. } = room;
         self.holes_to = 0;
-        let mut census = Census::new(lanes, record, checkpoint, MessageId::MAX);
+        let mut census = Census::new(lanes, record, checkpoint, MessageId::MAX, None);
         if let Some(earlier) = earlier {
             census.complete_from(earlier);
         }

@@ -6,7 +6,7 @@ use hqueue_protocol::id::MessageId;
 use smallvec::SmallVec;
 
 use crate::chunk::Position;
-use crate::tasks::Stale;
+use crate::tasks::{Stale, TopicId};
 
 /// Ranges of ids, in ascending order.
 pub type IdRanges = SmallVec<[RangeInclusive<MessageId>; 1]>;
@@ -33,7 +33,7 @@ pub enum How {
     Passed,
     /// A new filter does not select them.
     Excluded,
-    Stale(Stale),
+    Stale(Stale, TopicId),
     /// They were consumed by a call that finishes nothing: a redelivery, or one that began before a seek.
     Repeated,
     /// Their call has ended without consuming any of them, so they have not ended.

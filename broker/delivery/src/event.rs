@@ -15,7 +15,8 @@ use crate::chunk::Chunk;
 use crate::ending::{How, LogStart};
 use crate::endpoints::EndpointIds;
 use crate::fail::Letter;
-use crate::lanes::Parallelism;
+use crate::fail::skips::Swept;
+use crate::lanes::{Parallelism, Selection};
 use crate::record::{Census, Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
 use crate::takeover::{Applied, ClaimEvent, HoldEvent, Recovery};
 use crate::tasks::{Recipient, Roster, TaskPolicy, TopicId};
@@ -184,6 +185,10 @@ pub enum Event<'a> {
     SkipRedriven(&'a [u8]),
     /// The same for any one message, as far as its [whereabouts](crate::Whereabouts) allow. The caller cancels its call.
     Interrupt(&'a StoredMessage<'a>),
+    /// None of these jobs is sent from now on. They become dead letters, which [`Demand::Sweep`] speeds up.
+    SkipSelected(Selection),
+    /// A search has found no job that those selections still cover.
+    SkipsCompleted,
     /// While this is on, even quiet lanes are evicted to make room for further messages.
     ReadToEnd(bool),
 }
@@ -214,6 +219,8 @@ pub enum Demand<'a> {
     Write { occasion: Occasion, subscriber: &'a str, wall_ms: i64 },
     /// Store up to this many dead letters. This gives [`Action::StoreLetters`].
     Letters(usize),
+    /// Condemn these skipped jobs, whose lanes have been [loaded](Rows::Holding). This gives [`Action::Swept`].
+    Sweep(&'a [StoredMessage<'a>]),
     /// Remove the letters that were redriven and accepted. This gives [`Action::RemoveLetters`].
     Removals,
 }
@@ -264,6 +271,7 @@ pub enum Action {
     Again,
     Send(Request),
     Refuse(Unadopted),
+    Swept(Swept),
     Scan(Vec<Query>),
     Write(RecordWrite),
     /// Append these to the dead-letter queue, in this order.

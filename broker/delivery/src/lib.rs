@@ -114,17 +114,19 @@ pub use ending::{Ending, How, IdRanges, LogStart, Loss, UnreadLoss};
 pub use endpoints::EndpointIds;
 pub use epoch::Epoch;
 pub use event::{Action, Demand, Event, Losses, Need, Start};
+pub use fail::skips::Swept;
 pub use fail::{Letter, MAX_OUTAGE_DELAY};
-pub use lanes::{LANE_BYTES, Parallelism};
+pub use lanes::{LANE_BYTES, Parallelism, Selection};
 pub use machine::Delivery;
 pub use phase::{Change, Phase};
 pub use record::{
-    Census, Damaged, KeyPage, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of, token_of,
+    Census, Damaged, KeyPage, Listing, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of,
+    token_of,
 };
 pub use redrive::{MAX_OFFERS, Unaccepted};
 pub use report::{
     Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Running, Target,
-    Whereabouts, Workload,
+    TaskLoad, Whereabouts, Workload,
 };
 pub use shares::{Bid, Decision, Shares};
 pub use takeover::{Applied, Claim, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery};

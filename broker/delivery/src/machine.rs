@@ -17,9 +17,9 @@ use crate::dispatch::{self, Dispatch};
 use crate::ending::{Ending, How, IdRanges, Loss};
 use crate::endpoints::KnownEndpoints;
 use crate::event::{Action, Demand, Event, Losses, Need, Start};
-use crate::fail::{self, Poison, Replies, RetryState, poison, single};
+use crate::fail::{self, Poison, Replies, RetryState, poison, single, skips};
 use crate::ids::ordinal;
-use crate::lanes::{Bodies, Calls, Cause, Class, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys};
+use crate::lanes::{Bodies, Calls, Cause, Class, Lanes, Naming, Pacer, Parallelism, Rules, Skips, Timeline, pace_new_keys};
 use crate::phase::{Change, Phase};
 use crate::read::{Cursor, Floor, Intake, ReadLimits, ReloadDepth, Restored, overflow, regroup, reload, replay};
 use crate::record::{self, Damaged, Extent, Head, Loader, Query, Record, Recorder, Token};
@@ -84,12 +84,14 @@ impl Delivery {
         let floor = Floor::new(checkpoint);
         let phase = progress.record.map_or(Phase::Running, |token| Phase::Opening { token, change: None });
         let hold = Hold::new(&progress, last, fastrand::Rng::with_seed(!seed));
+        let mut lanes = Lanes::new(rules, floor.mark());
+        *lanes.skips_mut() = Skips::new(&progress.skips);
         let restored = if progress.topics == filter { Restored::new(progress) } else { None };
         Self {
             phase,
             policy,
             poison: Poison::new(options, can_dead_letter),
-            lanes: Lanes::new(rules, floor.mark()),
+            lanes,
             bodies: Bodies::default(),
             calls: Calls::default(),
             account: Account::default(),
@@ -231,7 +233,10 @@ impl Delivery {
             }
 
             Event::Seek(to, census) => self.seek(to, census),
-            Event::Replay(to) => self.replay(to),
+            Event::Replay(to) => {
+                self.lanes.skips_mut().end_at(to.id);
+                self.replay(to);
+            }
             Event::Rescan { filter, may_exclude } => self.rescan(filter, may_exclude),
             Event::Reconfigured(options, parallelism) => self.reconfigure(options, parallelism),
             Event::KeyInterval(interval) => self.limit_keys(interval),
@@ -263,6 +268,8 @@ impl Delivery {
                 Some(redrives) if redrives.has(ordinal(message.id)) => redrives.interrupt(&mut self.calls, ordinal(message.id)),
                 _ => single::interrupt(&mut self.lanes, &mut self.calls, message),
             },
+            Event::SkipSelected(selection) => self.lanes.skips_mut().add(selection),
+            Event::SkipsCompleted => *self.lanes.skips_mut() = Skips::default(),
             Event::ReadToEnd(is_on) => self.cursor.read_to_end(is_on),
         }
         if losses.damage.is_some() {
@@ -298,6 +305,10 @@ impl Delivery {
             }
             Demand::Letters(limit) => {
                 self.needs(Need::Letters).then(|| Action::StoreLetters(poison::letters(&self.lanes, limit)))
+            }
+            Demand::Sweep(_) if !self.phase.reads() || self.is_held() => None,
+            Demand::Sweep(messages) => {
+                Some(Action::Swept(skips::sweep(&mut self.lanes, &mut self.calls, messages, regroup::MAX_LINKED_BYTES)))
             }
             Demand::Removals => {
                 let ids = self.redrives.as_ref()?.results().unremoved();
@@ -403,7 +414,7 @@ impl Delivery {
     /// Answers the questions that take a search or a calculation.
     #[inline]
     pub fn details(&self) -> Details<'_> {
-        Details::new(self.room(), &self.floor, &self.retry, self.pacer.as_deref(), self.redrives.as_deref())
+        Details::new(self.room(), &self.calls, &self.floor, &self.retry, self.pacer.as_deref(), self.redrives.as_deref())
     }
 
     /// What to store with the checkpoint.
@@ -435,7 +446,7 @@ impl Delivery {
 
     /// The messages of a target that are in calls.
     pub fn running(&self, target: Target<'_>) -> Vec<Running> {
-        self.details().running(&self.calls, target)
+        self.details().running(target)
     }
 
     /// Checks that the indexes and sums match the lanes, and that the checkpoint precedes all of them.
@@ -547,6 +558,7 @@ impl Delivery {
             record::drop_finished(record, &mut self.lanes, self.allowance);
         }
         self.cursor.watch_backlog(&self.lanes, self.recorder.record());
+        self.lanes.skips_mut().forget_passed(self.floor.checkpoint().id);
         self.hold.settle(&mut self.calls, self.floor.mark().after);
         // The checkpoint alone has their results.
         if self.hold.awaits_write() && !self.needs(Need::Write) {
@@ -758,7 +770,7 @@ impl Delivery {
         if self.policy.regroups(&rules) || head.filter != self.cursor.filter().next {
             self.begin(Change::Regroup);
         }
-        self.lanes = self.lanes.emptied(Rules { finished_below: self.floor.mark().next(), ..rules }, record.end());
+        self.lanes.reset(Rules { finished_below: self.floor.mark().next(), ..rules }, record.end());
         self.cursor.open(&head);
         self.floor.open(head.checkpoint_offset);
         self.recorder.open(record);

@@ -5,6 +5,8 @@ use hqueue_protocol::stored::StoredMessage;
 
 use crate::choose::{Policy, Room};
 use crate::endpoints::KnownEndpoints;
+use crate::fail::single;
+use crate::ids::ordinal;
 use crate::lanes::{Classes, Lanes};
 use crate::phase::Phase;
 use crate::read::Cursor;
@@ -22,6 +24,10 @@ pub enum Rows<'a> {
         message: Option<&'a StoredMessage<'a>>,
     },
     Key(KeyPage<'a>),
+    /// The lanes that begin among these ascending messages. That takes one scan, and usually finds most of theirs.
+    Among(&'a [StoredMessage<'a>]),
+    /// The lanes that have these messages.
+    Holding(&'a [StoredMessage<'a>]),
     /// The lanes of this many messages that are due next for another attempt, unless memory is full.
     Due(usize),
 }
@@ -46,7 +52,21 @@ pub fn queries(phase: Phase, room: Room<'_>, rows: Rows<'_>) -> Vec<Query> {
     }
     let Some(record) = room.record.filter(|_| phase.uses_record()) else { return Vec::new() };
     let has_room = !room.is_cramped();
+    let may_be_absent = |message: &&StoredMessage<'_>| single::holder(room.lanes, message).is_none();
     match rows {
+        Rows::Among(messages) => {
+            let places: Vec<_> = messages.iter().filter(may_be_absent).map(|message| ordinal(message.id)).collect();
+            Query::among(record, &places).into_iter().collect()
+        }
+        Rows::Holding(messages) => {
+            let of_message = |message: &StoredMessage<'_>| {
+                record::queries_for(record, room.lanes, &[message.id], room.lanes.rules().lane_of(Some(message)))
+            };
+            let mut queries: Vec<_> = messages.iter().filter(may_be_absent).flat_map(of_message).collect();
+            queries.sort_by_key(|query| (!query.is_lookup(), query.keys.start.clone()));
+            queries.dedup_by(|a, b| a.keys == b.keys);
+            queries
+        }
         Rows::Needed => record::queries(record, room.lanes, room.allowance, has_room).collect(),
         Rows::Key(page) => page.queries(record, room.lanes),
         Rows::Of { ids, message } => record::queries_for(record, room.lanes, ids, room.lanes.rules().lane_of(message)),

@@ -1,8 +1,11 @@
-//! Moves lanes into the pools of their topics.
+//! Moves lanes into the pools of their topics, unless their first messages have been skipped.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_protocol::stored::StoredMessage;
+
+use crate::fail::skips;
 use crate::ids::{Ordinal, Run, ordinal};
 use crate::lanes::{Bodies, Cause, Classes, Groups, Kind, Lane, LaneId, Lanes, Wait, Wake, detach};
 use crate::tasks::{Topic, TopicId};
@@ -51,10 +54,20 @@ pub fn is_ahead_of_line(lanes: &Lanes, id: LaneId) -> bool {
 /// messages of a parallel key or a loose lane go there alone, so that the others can pass them.
 pub fn label(lanes: &mut Lanes, bodies: &mut Bodies, id: LaneId) -> Option<()> {
     let lane = lanes.get(id)?;
+    if !lanes.skips().all().is_empty() {
+        let runs = lane.backlog.front().iter().take(MAX_RUNS).copied();
+        if let to @ 1.. = end_of_alike(runs, bodies, |message| lanes.skips().covers(message)) {
+            for run in lane.backlog.front_below(to) {
+                bodies.take(run.first, run.count, usize::MAX);
+            }
+            skips::condemn_front(lanes, id, to);
+            return Some(());
+        }
+    }
     let topic = topic_of(lane.first(), lanes, bodies)?;
     let is_restricted = lanes.roster().restricts(topic.id);
     let runs = lane.backlog.front().iter().take(if is_restricted { 1 } else { MAX_RUNS });
-    let topic_to = end_of_topic(runs.copied(), &topic, bodies);
+    let topic_to = end_of_alike(runs.copied(), bodies, |message| *message.topic == *topic.name);
     let head = lane.backlog.head().below(topic_to);
     if lanes.roster().why_unserved(topic.id).is_some() {
         bodies.take(head.first, head.count, usize::MAX);
@@ -83,13 +96,13 @@ fn topic_of(id: Ordinal, lanes: &Lanes, bodies: &Bodies) -> Option<Arc<Topic>> {
     Some(lanes.index().topics().intern(TopicId::of(name), name))
 }
 
-/// The id after the first messages of these runs whose bodies show that they have this topic.
-fn end_of_topic(runs: impl Iterator<Item = Run>, topic: &Topic, bodies: &Bodies) -> Ordinal {
+/// The id after the first messages of these runs whose bodies are there and meet a condition, or 0.
+fn end_of_alike(runs: impl Iterator<Item = Run>, bodies: &Bodies, is_alike: impl Fn(&StoredMessage<'_>) -> bool) -> Ordinal {
     let mut end = 0;
     for run in runs {
         let Some(slice) = bodies.get(run.first) else { break };
         let messages = slice.messages().flatten().skip_while(|message| ordinal(message.id) < run.first);
-        let last = messages.take(run.count as usize).take_while(|message| *message.topic == *topic.name).last();
+        let last = messages.take(run.count as usize).take_while(&is_alike).last();
         end = last.map_or(end, |message| ordinal(message.id) + 1);
         if end < run.end() {
             break;

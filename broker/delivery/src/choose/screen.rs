@@ -7,7 +7,7 @@ use hqueue_storage::delayed::{HEADER, Handle};
 
 use super::missed::Schedule;
 use crate::ids::{Run, ordinal};
-use crate::lanes::{Bodies, Lanes};
+use crate::lanes::{Bodies, Lanes, Skips};
 use crate::tasks::{Recipient, Roster, TaskPolicy, TopicId};
 
 /// What is to be done with a message.
@@ -15,15 +15,16 @@ use crate::tasks::{Recipient, Roster, TaskPolicy, TopicId};
 pub enum Finding {
     Send(TaskPolicy),
     /// The same, unless a later occurrence of this schedule is waiting.
-    SendIfLatest(TaskPolicy, Schedule),
-    /// The topic is paused, or is not one of this worker's.
+    SendIfLatest(TaskPolicy, TopicId, Schedule),
+    /// The topic is paused or is not one of this worker's, or an operator has skipped the message.
     Wait,
-    Expired,
+    Expired(TopicId),
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Screen<'a> {
     roster: &'a Roster,
+    skips: &'a Skips,
     recipient: Recipient<'a>,
 }
 
@@ -32,7 +33,12 @@ impl<'a> Screen<'a> {
     #[inline]
     pub fn new(lanes: &'a Lanes, recipient: Recipient<'a>) -> Option<Self> {
         let roster = lanes.roster();
-        (recipient.tasks.is_some() || !roster.paused.is_empty()).then_some(Self { roster, recipient })
+        let skips = lanes.skips();
+        (recipient.tasks.is_some() || !roster.paused.is_empty() || !skips.all().is_empty()).then_some(Self {
+            roster,
+            skips,
+            recipient,
+        })
     }
 
     /// The finding for a run's first message, and how many in a row have it. It is `None` if that body is not in memory.
@@ -55,7 +61,11 @@ impl<'a> Screen<'a> {
             };
             previous = Some((message.topic, id, by_topic));
             note(id);
-            if let Finding::Send(policy) = by_topic { self.by_age(&message, policy) } else { by_topic }
+            match by_topic {
+                _ if self.skips.covers(&message) => Finding::Wait,
+                Finding::Send(policy) => self.by_age(&message, id, policy),
+                other => other,
+            }
         });
         let first = findings.next()?;
         let others = findings.take_while(|finding| *finding == first).count();
@@ -71,17 +81,17 @@ impl<'a> Screen<'a> {
         }
     }
 
-    fn by_age(self, message: &StoredMessage<'_>, policy: TaskPolicy) -> Finding {
+    fn by_age(self, message: &StoredMessage<'_>, topic: TopicId, policy: TaskPolicy) -> Finding {
         let Some(wall_ms) = self.recipient.wall_ms else { return Finding::Send(policy) };
         let age_ms = || u128::try_from(wall_ms.saturating_sub(due_ms(message))).unwrap_or(0);
         if self.recipient.replayed.is_some_and(|replayed| (replayed.from..=replayed.at).contains(&message.id.timestamp)) {
             Finding::Send(policy)
         } else if policy.expires.is_some_and(|expires| age_ms() > expires.as_millis()) {
-            Finding::Expired
+            Finding::Expired(topic)
         } else if policy.skips_missed
             && let Some(schedule) = Schedule::of(message)
         {
-            Finding::SendIfLatest(policy, schedule)
+            Finding::SendIfLatest(policy, topic, schedule)
         } else {
             Finding::Send(policy)
         }

@@ -22,7 +22,7 @@ use crate::tasks::{Stale, TaskPolicy};
 pub enum Plan {
     Call { request: Request, call: OpenCall, turn: Turn },
     Wait(LaneId),
-    Skip(LaneId, Run, Stale),
+    Skip(LaneId, Run, How),
     Search(Ordinal),
 }
 
@@ -59,12 +59,14 @@ impl Plan {
             policy = match screen.examine(first, bodies)?.0 {
                 Finding::Send(policy) => policy,
                 Finding::Wait => return Some(Self::Wait(leader.id)),
-                Finding::Expired => return Some(Self::Skip(leader.id, alike()?, Stale::Expired)),
-                Finding::SendIfLatest(policy, schedule) => match occurrences.map(|all| all.successor(schedule, head.first)) {
-                    Some(Successor::Found) => return Some(Self::Skip(leader.id, first, Stale::Missed)),
-                    Some(Successor::Unknown(from)) => return Some(Self::Search(from)),
-                    Some(Successor::None) | None => policy,
-                },
+                Finding::Expired(topic) => return Some(Self::Skip(leader.id, alike()?, How::Stale(Stale::Expired, topic))),
+                Finding::SendIfLatest(policy, topic, schedule) => {
+                    match occurrences.map(|all| all.successor(schedule, head.first)) {
+                        Some(Successor::Found) => return Some(Self::Skip(leader.id, first, How::Stale(Stale::Missed, topic))),
+                        Some(Successor::Unknown(from)) => return Some(Self::Search(from)),
+                        Some(Successor::None) | None => policy,
+                    }
+                }
             };
         }
         let (request, call) = gather(id, leader, lanes, bodies, retry, limits, policy)?;
@@ -83,10 +85,10 @@ impl Plan {
                 label(lanes, bodies, id)?;
                 Step::Again
             }
-            Self::Skip(id, run, why) => {
+            Self::Skip(id, run, how) => {
                 bodies.take(run.first, run.count, usize::MAX);
                 lanes.finish(id, run.end(), |_, _| ());
-                lanes.note_discarded(How::Stale(why), run);
+                lanes.note_discarded(how, run);
                 Step::Again
             }
             Self::Search(from) => Step::Search(id_of(from)),

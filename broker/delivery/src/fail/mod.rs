@@ -10,6 +10,7 @@ pub mod poison;
 mod replies;
 mod retry;
 pub mod single;
+pub mod skips;
 mod wake;
 
 pub use poison::{Letter, Poison};

@@ -86,7 +86,7 @@ impl Backlog {
 
     /// The first message from `limit` on, or an id before it if it is in the gap.
     pub fn first_from(&self, limit: Ordinal) -> Option<Ordinal> {
-        let loaded = self.front.iter().find(|run| run.end() > limit).map(|run| run.first.max(limit));
+        let loaded = self.front.get(self.front.partition_point(|run| run.end() <= limit)).map(|run| run.first.max(limit));
         loaded.or_else(|| self.gap().map(|gap| gap.gap_start.first))
     }
 
@@ -118,7 +118,14 @@ impl Backlog {
 
     /// Unlike [`may_hold`](Self::may_hold), this leaves out the ids inside the gap, which can belong to any lane.
     pub fn is_known_to_hold(&self, id: Ordinal) -> bool {
-        self.loaded().any(|run| (run.first..run.end()).contains(&id))
+        self.run_of(id).is_some()
+    }
+
+    /// The run in memory that has this message.
+    pub fn run_of(&self, id: Ordinal) -> Option<Run> {
+        let is_earlier = |run: &Run| run.end() <= id;
+        let in_tail = || self.paged.as_ref().and_then(|paged| paged.tail.get(paged.tail.partition_point(is_earlier)));
+        self.front.get(self.front.partition_point(is_earlier)).or_else(in_tail).filter(|run| run.first <= id).copied()
     }
 
     /// The runs before the gap, as far as they are below `limit`.

@@ -164,6 +164,17 @@ impl Lane {
         self.key.as_deref()
     }
 
+    /// The key of all its messages, which is empty if they have none. It is `None` if they may differ, or it may have been truncated.
+    pub fn whole_key(&self) -> Option<&[u8]> {
+        let key = self.key().unwrap_or_default();
+        (!matches!(self.kind, Kind::Partition | Kind::Loose) && key.len() < MAX_KEY_BYTES).then_some(key)
+    }
+
+    /// The topic of all its messages, if they are known to have the same.
+    pub fn sole_topic(&self) -> Option<&Arc<Topic>> {
+        self.topic.as_ref().filter(|_| self.topic_to >= self.backlog.end())
+    }
+
     /// Whether it is in a group, and is not the parallel lane of that.
     pub fn is_side(&self) -> bool {
         self.kind == Kind::Detached || (self.kind == Kind::Named && self.key.is_some())

@@ -14,6 +14,7 @@ use super::lane::{Kind, Lane};
 use super::latecomers::Latecomers;
 use super::naming::{Group, LaneId, LaneMap};
 use super::pool::Pool;
+use super::selection::Skips;
 use super::sorting::Sorting;
 use super::turns::Turn;
 use super::unsorted::Unsorted;
@@ -32,6 +33,7 @@ pub struct Lanes {
     index: Index,
     rules: Rules,
     roster: Option<Arc<Roster>>,
+    skips: Skips,
     /// No later message is finished, has failed or waits for a time. So the record can end here without losing anything.
     touched: Mark,
     /// Messages that have left without a call, and are not in the account yet.
@@ -53,6 +55,7 @@ impl Lanes {
             index: Index::default(),
             rules,
             roster: None,
+            skips: Skips::default(),
             touched: start,
             discarded: Vec::new(),
             truncated_below: 0,
@@ -66,6 +69,19 @@ impl Lanes {
     /// An empty set with the same roster.
     pub fn emptied(&self, rules: Rules, start: Mark) -> Self {
         Self { roster: self.roster.clone(), ..Self::new(rules, start) }
+    }
+
+    /// Drops every lane, and keeps the roster and the skips.
+    pub fn reset(&mut self, rules: Rules, start: Mark) {
+        *self = Self { skips: std::mem::take(&mut self.skips), ..self.emptied(rules, start) };
+    }
+
+    pub const fn skips(&self) -> &Skips {
+        &self.skips
+    }
+
+    pub const fn skips_mut(&mut self) -> &mut Skips {
+        &mut self.skips
     }
 
     #[inline]

@@ -57,6 +57,9 @@ impl Delivery {
         let mut account = std::mem::take(&mut self.account);
         account.add_seek(self.room(), self.floor.checkpoint().id, to.id, census, self.phase.uses_record());
         self.account = account;
+        if to.id <= self.floor.checkpoint().id {
+            self.lanes.skips_mut().end_at(to.id);
+        }
         self.restart(to);
     }
 
@@ -129,7 +132,7 @@ impl Delivery {
         self.phase = Phase::Running;
         self.floor = Floor::new(to);
         self.account.add_discarded(&mut self.lanes);
-        self.lanes = self.lanes.emptied(rules, self.floor.mark());
+        self.lanes.reset(rules, self.floor.mark());
         self.cursor = Cursor::new(Position { id: to.id, number: to.number }, self.cursor.filter().next, None);
         self.bodies = Bodies::default();
         self.calls.untrack_all();

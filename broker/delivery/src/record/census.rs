@@ -1,7 +1,8 @@
 //! Lists the unfinished messages that have been read, without loading their lanes.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::delayed::Row;
@@ -10,9 +11,11 @@ use super::codec::{decode_lane, decode_piece};
 use super::head::Damaged;
 use super::keys::{Cursor, Index, Token, piece_key};
 use super::loading::Query;
+use super::sieve::Sieve;
 use super::state::Record;
 use crate::ids::{Ordinal, Run, Span, id_of, ordinal};
 use crate::lanes::{Lane, LaneId, Lanes, Timeline};
+use crate::tasks::Topic;
 
 /// The list takes 4 MiB at this length.
 const MAX_RANGES: usize = 250_000;
@@ -20,7 +23,8 @@ const MAX_RANGES: usize = 250_000;
 const LANES_PER_SCAN: usize = 2048;
 const PIECES_PER_SCAN: usize = 16;
 
-/// The record must not be written between its creation and its last scan.
+/// The record must not be written between its creation and its last scan. A census with a sieve allows that, and may then miss or
+/// repeat messages of the lanes that have changed.
 #[derive(Debug)]
 pub struct Census {
     token: Option<Token>,
@@ -39,10 +43,17 @@ pub struct Census {
     start: Ordinal,
     /// Messages from this id on are not listed.
     stop: Ordinal,
+    sieve: Option<Box<Sieve>>,
 }
 
 impl Census {
-    pub(crate) fn new(lanes: &Lanes, record: Option<&Record>, checkpoint: MessageId, stop: MessageId) -> Self {
+    pub(crate) fn new(
+        lanes: &Lanes,
+        record: Option<&Record>,
+        checkpoint: MessageId,
+        stop: MessageId,
+        sieve: Option<Sieve>,
+    ) -> Self {
         let mut census = Self {
             token: record.map(Record::token),
             timeline: lanes.rules().timeline,
@@ -54,11 +65,15 @@ impl Census {
             leftovers_below: record.map_or(0, |record| record.leftovers.limit()),
             start: ordinal(checkpoint).saturating_add(1),
             stop: ordinal(stop),
+            sieve: sieve.map(Box::new),
         };
         for (id, lane) in lanes.by_place(0) {
             census.add_lane(id, lane);
         }
         census.in_memory = std::mem::take(&mut census.stored);
+        if let Some(sieve) = &mut census.sieve {
+            sieve.exclude(lanes.iter().flat_map(|(_, lane)| lane.backlog.loaded()));
+        }
         census
     }
 
@@ -78,10 +93,28 @@ impl Census {
         spans
     }
 
+    /// The number of ranges in the list.
+    pub const fn ranges(&self) -> usize {
+        self.in_memory.len() + self.stored.len()
+    }
+
+    /// Empties the list, so that the scans can go on. Returns its messages in ascending order.
+    pub fn take_listed(&mut self) -> Vec<RangeInclusive<MessageId>> {
+        let listed = self.spans().into_iter().map(|span| id_of(span.first)..=id_of(span.end() - 1)).collect();
+        self.in_memory = Vec::new();
+        self.stored = Vec::new();
+        listed
+    }
+
+    /// The messages that [`Listing::Uncounted`](super::Listing::Uncounted) has left out, by task.
+    pub fn take_counts(&mut self) -> Vec<(Arc<Topic>, u64)> {
+        self.sieve.as_mut().map(|sieve| sieve.take_counts()).unwrap_or_default()
+    }
+
     /// The scan whose rows [`add`](Self::add) expects, unless the list is complete or full.
     pub fn next_scan(&self) -> Option<Query> {
         let token = self.token?;
-        if self.in_memory.len() + self.stored.len() >= MAX_RANGES {
+        if self.ranges() >= MAX_RANGES {
             return None;
         }
         Some(match self.gaps.last() {
@@ -156,17 +189,26 @@ impl Census {
     }
 
     fn add_lane(&mut self, id: LaneId, lane: &Lane) {
-        for run in lane.backlog.loaded() {
-            self.add_run(run);
+        let sifted = self.sieve.as_mut().map_or(Some(0..Ordinal::MAX), |sieve| sieve.sift(lane, self.start..self.stop));
+        let Some(ids) = sifted else { return };
+        for run in lane.backlog.loaded().take_while(|run| run.first < ids.end) {
+            self.add_run(run.below(ids.end).from(ids.start));
+        }
+        if ids.end < Ordinal::MAX {
+            // Only its first message is wanted, which is known without its piece.
+            if lane.backlog.front().is_empty() && ids.contains(&lane.first()) {
+                self.add_run(Run { count: 1, ..lane.backlog.head() });
+            }
+            return;
         }
         let gap = lane.backlog.gap().filter(|gap| gap.gap_start.first < self.stop);
-        self.gaps.extend(gap.map(|gap| (id, gap.gap_start.first..gap.gap_end)));
+        self.gaps.extend(gap.map(|gap| (id, gap.gap_start.first.max(ids.start)..gap.gap_end)).filter(|(_, gap)| !gap.is_empty()));
     }
 
     fn add_run(&mut self, run: Run) {
         let span = Span::of(run).within(self.start, self.stop);
         match self.stored.last_mut() {
-            _ if span.count == 0 => {}
+            _ if span.count == 0 || self.sieve.as_ref().is_some_and(|sieve| sieve.has_seen(span.first)) => {}
             Some(last) if last.end() == span.first && span.follows(*last) => last.count += span.count,
             _ => self.stored.push(span),
         }

@@ -121,6 +121,13 @@ impl Query {
         Some(Self { token: record.token, keys, limit: COUNT_PAGE, purpose: Purpose::Count(class, to) })
     }
 
+    /// A scan from the first of these places to the last. It allows for as many other lanes between them.
+    pub(crate) fn among(record: &Record, places: &[Ordinal]) -> Option<Self> {
+        let last = *places.last().filter(|last| record.may_reach(**last))?;
+        let keys = Index::Age.keys_between(record.token, (*places.first()?, 0), (last, LaneId::MAX));
+        Some(Self::inspect(record.token, keys, 2 * places.len()))
+    }
+
     /// A scan from this lane to the end of its group.
     pub(super) fn of_group(token: Token, index: Index, topic: Option<TopicId>, from: LaneId, limit: usize) -> Self {
         let group = Group::of(from);

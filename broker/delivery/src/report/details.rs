@@ -12,13 +12,14 @@ use super::keys::{self, KeyStanding};
 use super::obstacle::{MessageState, Obstacle};
 use super::waiting::{self, Obstacles};
 use super::workload::Workload;
+use crate::call::CallId;
 use crate::choose::Room;
 use crate::chunk::Position;
 use crate::fail::RetryState;
 use crate::ids::{id_of, ordinal};
-use crate::lanes::{Cause, Class, Classes, Group, Kind, Lane, Lanes, Pacer, key_of};
+use crate::lanes::{Calls, Cause, Class, Classes, Group, Kind, Lane, Lanes, Pacer, Selection, key_of};
 use crate::read::{Fate, Floor, overflow};
-use crate::record::{self, Census, KeyPage, Query, Record};
+use crate::record::{self, Census, KeyPage, Listing, Query, Record, Sieve};
 use crate::redrive::{Redrives, Unaccepted};
 use crate::tasks::{TopicId, Unserved};
 
@@ -56,6 +57,7 @@ pub struct KeyBacklog<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Details<'a> {
     pub(super) room: Room<'a>,
+    pub(super) calls: &'a Calls,
     floor: &'a Floor,
     retry: &'a RetryState,
     pacer: Option<&'a Pacer>,
@@ -65,18 +67,20 @@ pub struct Details<'a> {
 impl<'a> Details<'a> {
     pub(crate) const fn new(
         room: Room<'a>,
+        calls: &'a Calls,
         floor: &'a Floor,
         retry: &'a RetryState,
         pacer: Option<&'a Pacer>,
         redrives: Option<&'a Redrives>,
     ) -> Self {
-        Self { room, floor, retry, pacer, redrives }
+        Self { room, calls, floor, retry, pacer, redrives }
     }
 
     /// The progress that a release before the record has stored, as far as the checkpoint has not passed it.
     pub(crate) fn progress(&self) -> Progress {
         let restored = self.room.cursor.restored();
         let mut progress = restored.map(|restored| restored.after(self.floor.checkpoint().id)).unwrap_or_default();
+        progress.skips = self.room.lanes.skips().to_stored();
         progress.topics = self.room.cursor.filter().fingerprint;
         progress
     }
@@ -87,6 +91,7 @@ impl<'a> Details<'a> {
         let checkpoint = self.floor.checkpoint();
         lanes.len() == 0
             && record.is_none()
+            && self.skips().is_empty()
             && self.redrives.is_none()
             && !self.floor.has_inherited_attempts()
             && cursor.is_only_position()
@@ -125,12 +130,44 @@ impl<'a> Details<'a> {
 
     /// Begins a list of the unfinished messages below this id that have been read.
     pub fn census(&self, stop: MessageId) -> Census {
-        Census::new(self.room.lanes, self.room.record, self.floor.checkpoint().id, stop)
+        Census::new(self.room.lanes, self.room.record, self.floor.checkpoint().id, stop, None)
+    }
+
+    /// The same for the messages that may be in one of these selections.
+    pub fn census_of(&self, selections: Vec<Selection>, listing: Listing, stop: MessageId) -> Census {
+        Census::new(self.room.lanes, self.room.record, self.floor.checkpoint().id, stop, Some(Sieve::new(selections, listing)))
+    }
+
+    /// The task of a call's first unfinished job, if that is known without its body.
+    pub fn task_of(&self, call: CallId) -> Option<TopicId> {
+        let lanes = self.room.lanes;
+        let call = self.calls.find(call)?;
+        call.topics.first().or_else(|| lanes.get(call.head(lanes)?)?.topic_id())
+    }
+
+    /// Whether this message is the first of a lane that waits for this topic.
+    pub fn leads_topic(&self, id: MessageId, topic: TopicId) -> bool {
+        self.room.lanes.at(ordinal(id)).is_some_and(|(_, lane)| lane.topic_id() == Some(topic))
+    }
+
+    /// The selections that were skipped, and that the checkpoint has not passed.
+    pub fn skips(&self) -> &'a [Selection] {
+        self.room.lanes.skips().all()
+    }
+
+    /// From this id on, messages may have been read without being in their lanes yet.
+    pub fn unsorted_from(&self) -> Option<MessageId> {
+        self.room.lanes.overflow().map(|(_, lane)| id_of(lane.first()))
+    }
+
+    /// Whether the subscriber works through a backlog so quickly that other reads could hold it up.
+    pub fn is_fast(&self) -> bool {
+        self.room.is_fast()
     }
 
     /// Absent lanes count as waiting until [`workload_scan`](Self::workload_scan) has covered them.
     pub fn workload(&self, now: Instant, wall_ms: i64) -> Workload {
-        Workload::of(self.room, self.retry, now, wall_ms)
+        Workload::of(self.room, self.calls, self.retry, now, wall_ms)
     }
 
     /// The next scan that the workload needs. The record must not be written or loaded until its rows have been passed on.

@@ -14,4 +14,4 @@ pub use obstacle::{MessageState, Obstacle};
 pub use progress::Report;
 pub use target::{Running, Target, Whereabouts};
 pub use waiting::{Blockage, Obstacles};
-pub use workload::Workload;
+pub use workload::{TaskLoad, Workload};

@@ -7,7 +7,7 @@ use super::details::Details;
 use crate::call::CallId;
 use crate::fail::single::{self, Reach};
 use crate::ids::{Ordinal, ordinal};
-use crate::lanes::{CallState, Calls, Group, Lane, LaneId, Lanes, OpenCall};
+use crate::lanes::{CallState, Group, Lane, LaneId, Lanes, OpenCall};
 use crate::record::KeyPage;
 
 /// The messages that a command applies to.
@@ -86,9 +86,9 @@ impl Details<'_> {
         ids.into_iter().filter_map(|id| redrives.lanes().get(id)).map(|lane| lane.backlog.count()).sum()
     }
 
-    pub(crate) fn running(&self, calls: &Calls, target: Target<'_>) -> Vec<Running> {
+    pub(crate) fn running(&self, target: Target<'_>) -> Vec<Running> {
         let mut running = Vec::new();
-        for call in calls.iter() {
+        for call in self.calls.iter() {
             // The messages that a job has overtaken are in its call, but only wait there.
             if let (CallState::Ahead { ids, .. }, Target::Message(id)) = (&call.state, target) {
                 let outside = Running { call: call.id, position: 0, is_condemned: true, is_stored: true };

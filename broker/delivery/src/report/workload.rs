@@ -1,15 +1,19 @@
 //! Divides the unfinished messages that have been read into ready, running and waiting ones.
 
+use std::collections::BTreeMap;
+
 use hqueue_metadata::Ordering;
+use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use crate::choose::Room;
 use crate::fail::RetryState;
-use crate::lanes::{Class, Classes, Kind, Lane, Lanes, NANOS_PER_MS};
+use crate::ids::id_of;
+use crate::lanes::{Calls, Class, Classes, Kind, Lane, Lanes, NANOS_PER_MS};
 use crate::tasks::TopicId;
 
 /// The messages that are neither ready nor running are waiting. Times are milliseconds since 1970.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Workload {
     pub ready: u64,
@@ -20,10 +24,30 @@ pub struct Workload {
     pub holds_unread: bool,
     /// When that last ended.
     pub unread_freed_ms: Option<i64>,
+    pub tasks: BTreeMap<TopicId, TaskLoad>,
+    /// The first message and the size of each call whose tasks are unknown.
+    pub other_calls: Vec<(MessageId, u64)>,
+}
+
+/// The jobs that are known to be of one task. A lane knows only the task of its first jobs, and absent lanes that wait are left out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TaskLoad {
+    pub ready: u64,
+    pub running: u64,
+    pub waiting: u64,
+    pub due_ms: Option<i64>,
+}
+
+impl TaskLoad {
+    fn add_ready(&mut self, jobs: u64, due_ms: Option<i64>) {
+        self.ready += jobs;
+        self.due_ms = self.due_ms.into_iter().chain(due_ms).min();
+    }
 }
 
 impl Workload {
-    pub(super) fn of(room: Room<'_>, retry: &RetryState, now: Instant, wall_ms: i64) -> Self {
+    pub(super) fn of(room: Room<'_>, calls: &Calls, retry: &RetryState, now: Instant, wall_ms: i64) -> Self {
         let lanes = room.lanes;
         let time = lanes.rules().timeline.time_of(now);
         let origin_ms = wall_ms.saturating_sub_unsigned(time / NANOS_PER_MS);
@@ -33,14 +57,22 @@ impl Workload {
                 && !retry.open_classes(task, now).has(class)
         };
         let mut workload = Self::default();
+        workload.add_calls(calls);
         for (_, lane) in lanes.iter() {
             let sent_to = lane.flight.unwrap_or(0);
             let sent = lane.backlog.front().iter().take_while(|run| run.first < sent_to);
             let running: u64 = sent.map(|run| u64::from(run.count_below(sent_to))).sum();
             workload.running += running;
+            let of_task = jobs_of_first_task(lane).saturating_sub(running);
+            let task = lane.topic_id().filter(|_| of_task > 0).map(|topic| workload.tasks.entry(topic).or_default());
             if lane.backlog.count() > running && !waits(lanes, lane, time) && !is_throttled(lane.topic_id(), lane.class) {
                 let due_ms = lane.backlog.first_from(sent_to).map(|next| lane.wait_end.due_ms(next, origin_ms));
+                if let Some(task) = task {
+                    task.add_ready(of_task, due_ms);
+                }
                 workload.add_ready(lane.backlog.count() - running, due_ms);
+            } else if let Some(task) = task {
+                task.waiting += of_task;
             }
         }
         for (topic, times) in room.record.into_iter().flat_map(|record| record.due().topics()) {
@@ -48,6 +80,9 @@ impl Workload {
             let has_new_jobs = lanes.index().pool(*topic).is_some_and(|pool| !pool.classes().and(Classes::CLEAN).is_empty());
             if !is_paused(lanes, *topic) && (has_new_jobs || !is_throttled(*topic, Class::FAILED)) {
                 workload.add_ready(times.messages(), times.earliest_ms());
+                if let Some(topic) = topic {
+                    workload.tasks.entry(*topic).or_default().add_ready(times.messages(), times.earliest_ms());
+                }
             }
         }
         let barrier = barrier(room);
@@ -61,9 +96,27 @@ impl Workload {
         workload
     }
 
+    fn add_calls(&mut self, calls: &Calls) {
+        for call in calls.iter().filter(|call| !call.is_redelivery) {
+            for (topic, jobs) in call.topics.within(0..u32::MAX) {
+                self.tasks.entry(topic).or_default().running += u64::from(jobs);
+            }
+            if call.topics.first().is_none() {
+                self.other_calls.extend(call.parts.first().map(|(first, _)| (id_of(*first), call.messages())));
+            }
+        }
+    }
+
     pub fn add_ready(&mut self, messages: u64, due_ms: Option<i64>) {
         self.ready += messages;
         self.due_ms = self.due_ms.into_iter().chain(due_ms).min();
+    }
+}
+
+fn jobs_of_first_task(lane: &Lane) -> u64 {
+    match lane.sole_topic() {
+        Some(_) => lane.backlog.count(),
+        None => lane.backlog.front_below(lane.topic_to).map(|run| u64::from(run.count)).sum(),
     }
 }
 

@@ -6,7 +6,7 @@ use super::log::id_of;
 use super::record::deferred;
 use super::*;
 
-fn leaked(slice: StoredSlice) -> &'static StoredMessage<'static> {
+pub(super) fn leaked(slice: StoredSlice) -> &'static StoredMessage<'static> {
     Box::leak(Box::new(Box::leak(Box::new(slice)).messages().next().unwrap().unwrap()))
 }
 

@@ -14,6 +14,7 @@ mod random;
 mod record;
 mod redrives;
 mod shares;
+mod skips;
 mod takeover;
 mod tasks;
 mod workers;

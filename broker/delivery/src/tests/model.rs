@@ -54,6 +54,8 @@ pub(super) struct Model {
     given_up_below: usize,
     /// So may these.
     pub(super) interrupted: BTreeSet<usize>,
+    /// These must not be sent.
+    pub(super) set_aside: BTreeSet<usize>,
     pub(super) letters: BTreeSet<usize>,
     pub(super) reads: usize,
     pub(super) most_memory: usize,
@@ -112,6 +114,7 @@ impl Model {
             shares_of_calls: BTreeMap::new(),
             given_up_below: 0,
             interrupted: BTreeSet::new(),
+            set_aside: BTreeSet::new(),
             letters: BTreeSet::new(),
             reads: 0,
             most_memory: 0,
@@ -254,7 +257,10 @@ impl Model {
 
     /// The unfinished messages that have been read, in memory or not.
     pub(super) fn census(&self) -> Census {
-        let mut census = self.delivery.details().census(MessageId::MAX);
+        self.complete_census(self.delivery.details().census(MessageId::MAX))
+    }
+
+    pub(super) fn complete_census(&self, mut census: Census) -> Census {
         while let Some(query) = census.next_scan() {
             let rows = self.disk.rows.range(query.keys).take(query.limit);
             census.add(&rows.map(|(key, value)| (key.clone(), value.clone())).collect::<Vec<_>>()).unwrap();
@@ -300,6 +306,7 @@ impl Model {
     }
 
     fn owe_after(&mut self, after: usize) {
+        self.set_aside.retain(|number| *number <= after);
         for (number, message) in self.log.iter_mut().enumerate().skip(after + 1) {
             message.consumed.clear();
             message.declined = None;
@@ -536,7 +543,7 @@ impl Model {
     /// Notes the jobs that were skipped after the first `known` endings.
     fn note_stale(&mut self, known: usize) {
         for ending in &self.delivery.endings[known..] {
-            let How::Stale(why) = ending.how else { continue };
+            let How::Stale(why, _) = ending.how else { continue };
             for number in log::numbers(&ending.ids) {
                 self.unfinished.remove(&(self.log[number].key, number));
                 self.skipped.insert(number, why);
@@ -641,6 +648,7 @@ impl Model {
         for &number in &numbers {
             let message = &self.log[number];
             assert!(message.consumed.is_empty() || message.may_repeat, "{number} was finished");
+            assert!(!self.set_aside.contains(&number), "{number} was skipped");
             assert!(!(self.is_narrow && message.is_optional), "{number} is filtered out");
             assert!(message.declined.is_none_or(|(_, due, _)| self.now + MILLISECOND >= due), "{number} comes early");
             let mut ordinary = self.calls.iter().filter(|(_, call, _)| !self.redeliveries.contains(call));

@@ -15,7 +15,7 @@ pub(super) fn model(seed: u32) -> Model {
     model
 }
 
-fn disturb(model: &mut Model, times: u32) {
+pub(super) fn disturb(model: &mut Model, times: u32) {
     for _ in 0..times {
         match fastrand::u8(..25) {
             0 | 1 => model.crash(),

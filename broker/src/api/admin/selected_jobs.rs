@@ -196,14 +196,17 @@ impl SelectedJobs {
         loop {
             if let Ok((_guard, worker)) = place.enter() {
                 let waits = match &part.lane_key {
-                    Some(key) => Commands(&worker).resume_key(key).await,
-                    None => Selected::new(&worker, selector.topic.as_deref(), selector.key.as_deref()).resume().await,
+                    Some(key) => Commands(&worker).resume_key(key).await.map(|count| (count, true)),
+                    None => Selected::new(&worker, selector.topic.as_deref(), selector.key.as_deref())
+                        .resume()
+                        .await
+                        .map(|ended| (ended.messages, ended.is_exact)),
                 };
-                if let Some(count) = waits {
+                if let Some((count, is_exact)) = waits {
                     if count > 0 {
                         self.broker.checkpoints.write_now(&worker).await;
                     }
-                    return Ok(Affected { count, ..Affected::default() });
+                    return Ok(Affected { count, remaining: 0, is_lower_bound: !is_exact });
                 }
             }
             if Instant::now() >= deadline {

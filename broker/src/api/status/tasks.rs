@@ -3,14 +3,16 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use hqueue_delivery::TopicId;
 use hqueue_protocol::generated::TTaskStatus;
 
 use super::counts::sum;
-use crate::subscription::{MAX_TASK_ROWS, Subscription, TaskRow};
+use super::workload;
+use crate::subscription::{MAX_TASK_ROWS, Subscription, TaskRow, TaskWorkload, Workload};
 use crate::wire::to_i64;
 
 /// `None` unless the subscriber is one for tasks.
-pub fn of_subscription(subscription: &Subscription) -> Option<Vec<TTaskStatus>> {
+pub fn of_subscription(subscription: &Subscription, load: Option<&Workload>) -> Option<Vec<TTaskStatus>> {
     let figures = &subscription.reporter().tasks;
     let mut letters = subscription.letters_by_task();
     if !figures.is_enabled() && letters.is_empty() {
@@ -32,7 +34,26 @@ pub fn of_subscription(subscription: &Subscription) -> Option<Vec<TTaskStatus>> 
             _ => rest += stored.letters,
         }
     }
-    merge(Some(tasks), (rest > 0).then(|| vec![only_letters(None, rest)]))
+    tasks.extend((rest > 0).then(|| only_letters(None, rest)));
+    let unfinished = match load.filter(|load| figures.is_enabled() && !load.lacks_tasks) {
+        Some(load) => add_workloads(&mut tasks, load),
+        None => Vec::new(),
+    };
+    merge(Some(tasks), Some(unfinished))
+}
+
+/// Gives each entry its workload. Returns entries for the tasks that have nothing but unfinished jobs.
+fn add_workloads(tasks: &mut [TTaskStatus], load: &Workload) -> Vec<TTaskStatus> {
+    let mut left = load.tasks.clone();
+    for task in tasks.iter_mut() {
+        task.workload = Some(workload::of_task(&left.remove(&task.topic.as_deref().map(TopicId::of)).unwrap_or_default()));
+    }
+    let entry = |(task, row): (TaskWorkload, usize)| TTaskStatus {
+        topic: task.topic.as_ref().filter(|_| row < MAX_TASK_ROWS).map(|topic| topic.name.to_vec()),
+        workload: Some(workload::of_task(&task)),
+        ..to_wire(&TaskRow::default(), 0)
+    };
+    left.into_values().zip(tasks.len()..).map(entry).collect()
 }
 
 fn to_wire(row: &TaskRow, letters: u64) -> TTaskStatus {
@@ -51,6 +72,8 @@ fn to_wire(row: &TaskRow, letters: u64) -> TTaskStatus {
         last_error_partition: error.map(|error| error.partition),
         last_error_i_d: error.map(|error| error.id.to_string()),
         dead_letters: Some(to_i64(letters)),
+        workload: None,
+        skipped: Some(to_i64(row.counts.skipped)),
     }
 }
 
@@ -67,8 +90,12 @@ pub fn merge(a: Option<Vec<TTaskStatus>>, b: Option<Vec<TTaskStatus>>) -> Option
         by_topic.insert(task.topic.clone(), task);
     }
     let mut tasks: Vec<TTaskStatus> = by_topic.into_values().collect();
-    tasks.sort_by_key(|task| Reverse((task.topic.is_some(), task.recent_failed, task.dead_letters, task.failed)));
+    tasks.sort_by_key(|task| Reverse((task.topic.is_some(), task.recent_failed, task.dead_letters, backlog(task), task.failed)));
     Some(tasks)
+}
+
+fn backlog(task: &TTaskStatus) -> Option<i64> {
+    task.workload.as_ref().and_then(|workload| sum(workload.ready, workload.waiting))
 }
 
 fn combine(a: TTaskStatus, b: TTaskStatus) -> TTaskStatus {
@@ -81,6 +108,8 @@ fn combine(a: TTaskStatus, b: TTaskStatus) -> TTaskStatus {
         recent_finished: sum(newer.recent_finished, older.recent_finished),
         recent_failed: sum(newer.recent_failed, older.recent_failed),
         dead_letters: sum(newer.dead_letters, older.dead_letters),
+        skipped: sum(newer.skipped, older.skipped),
+        workload: newer.workload.as_ref().zip(older.workload.as_ref()).map(|(a, b)| workload::add(a, b)),
         ..newer
     }
 }

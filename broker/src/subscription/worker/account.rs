@@ -60,7 +60,8 @@ impl Account {
         match (ending.how, circumstances) {
             (How::Gone(why), _) => self.enter_gone(ending, why, checkpoint),
             (How::Excluded, _) => self.enter_skipped(ending, Mover::Filter, checkpoint),
-            (How::Stale(why), _) => {
+            (How::Stale(why, task), _) => {
+                self.context.reporter.tasks.count_skipped(task, ending.messages);
                 self.stale.extend(ending.ids.iter().map(|ids| (ids.clone(), why)));
                 self.enter_skipped(ending, Mover::Task(why), checkpoint);
             }

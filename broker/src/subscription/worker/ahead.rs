@@ -81,14 +81,24 @@ async fn run(worker: Arc<impl Host>) {
     }
 }
 
-/// Brings a key's messages up to `last` into its lane, whether or not the subscriber is being called.
-pub(super) async fn collect_key(worker: &Arc<impl Host>, key: &[u8], last: MessageId, deadline: Instant) -> Result<(), Unread> {
+/// Brings the messages up to `last` into their lanes, whether or not the subscriber is being called. With a key, only its own count.
+pub(super) async fn collect(
+    worker: &Arc<impl Host>,
+    key: Option<&[u8]>,
+    last: MessageId,
+    deadline: Instant,
+) -> Result<(), Unread> {
+    let is_sorted = |state: &WorkerState| {
+        let details = state.delivery.details();
+        let unsorted_from = key.map_or(details.unsorted_from(), |key| details.key(KeyPage::first(key)).unsorted_from);
+        state.delivery.report().phase.reads() && unsorted_from.is_none_or(|first| first > last)
+    };
+    let is_collected = |state: &WorkerState| next_read(state, last) == Ok(None) && is_sorted(state);
+    if is_collected(&worker.lock()) {
+        return Ok(());
+    }
     let _mode = ReadingToEnd(worker);
     read_to(worker, last, deadline).await?;
-    let is_sorted = |state: &WorkerState| {
-        state.delivery.report().phase.reads()
-            && state.delivery.details().key(KeyPage::first(key)).unsorted_from.is_none_or(|first| first > last)
-    };
     wait_reading(worker, deadline, is_sorted).await
 }
 

@@ -37,7 +37,7 @@ pub enum Unskippable {
     NotStored(String),
 }
 
-/// Why a key's messages were not dead-lettered.
+/// Why the messages of a key or a task were not dead-lettered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyUnskippable {
     /// The subscriber does not have key ordering.
@@ -47,6 +47,10 @@ pub enum KeyUnskippable {
     SpanIsFull,
     /// The partition is still being read, or its record is unavailable. Asking again continues the work.
     NotYet,
+    /// The checkpoint has no room for another unfinished skip.
+    TooManySkips,
+    /// The skip applies, but a restart would forget it.
+    NotStored,
 }
 
 impl From<Unread> for KeyUnskippable {
@@ -137,7 +141,7 @@ impl Commands<'_> {
             return Err(KeyUnskippable::NoDeadLetterQueue);
         }
         let last = context.store.committed(worker.partition()).map_err(|_| KeyUnskippable::NotYet)?.last;
-        ahead::collect_key(worker, key, last.unwrap_or(MessageId::MIN), Instant::now() + READ_WAIT).await?;
+        ahead::collect(worker, Some(key), last.unwrap_or(MessageId::MIN), Instant::now() + READ_WAIT).await?;
         let command = |page| (!is_dry_run).then_some(Event::SkipKey(page));
         let (messages, _) = self.visit_key(key, command).await.ok_or(KeyUnskippable::NotYet)?;
         Ok(messages)

@@ -112,7 +112,7 @@ impl Commands<'_> {
                 _ => {}
             }
             let key = message.header(KEY_HEADER).unwrap_or_default();
-            ahead::collect_key(worker, key, message.id, deadline).await.map_err(KeyUnskippable::from)?;
+            ahead::collect(worker, Some(key), message.id, deadline).await.map_err(KeyUnskippable::from)?;
             let is_sorted = |state: &WorkerState| state.delivery.details().whereabouts(message) != Whereabouts::Unsorted;
             timeout_at(deadline, until(worker, is_sorted)).await.map_err(|_| KeyUnskippable::NotYet)?;
         }

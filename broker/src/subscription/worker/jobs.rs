@@ -10,7 +10,7 @@ use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::report::{InFlightCall, Job, Jobs, Stage};
 use crate::time::Moment;
 
-/// The longest list, and one more. A search for a topic asks for more, and must not fill the memory with lanes.
+/// The longest list, and one more.
 const MAX_LOADED: usize = 1001;
 
 /// Every call, and at least the `limit` messages that are due next for another attempt. The jobs are not sorted.
@@ -42,7 +42,7 @@ fn running_job(partition: i16, call: &InFlightCall, now: Moment) -> Job {
     Job::new(partition, call.first, call.attempts.saturating_add(1), call.messages.into(), stage)
 }
 
-fn waiting_job(partition: i16, obstacle: Obstacle, messages: u64, now: Moment) -> Job {
+pub(super) fn waiting_job(partition: i16, obstacle: Obstacle, messages: u64, now: Moment) -> Job {
     let due_ms = now.0.saturating_add(obstacle.wait.unwrap_or_default().as_millis().try_into().unwrap_or(i64::MAX));
     let stage = match obstacle.state {
         MessageState::Blocked => Stage::Blocked,

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{Action, Census, Demand, Event, Need, Occasion, Phase, Query, Rows};
+use hqueue_protocol::stored::StoredMessage;
+use hqueue_storage::delayed::Row;
 use hqueue_storage::store::{Committed, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
@@ -23,6 +25,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(4);
 const OPENING_ROUNDS: usize = 4;
 /// A write with this many changes may have been cut short, so a flush continues with another.
 const LARGE_WRITE: usize = 1000;
+/// The lanes of this many jobs may exceed the memory, by about half a megabyte.
+pub(super) const PAGE_JOBS: usize = 512;
 
 /// What the task does next.
 enum Step {
@@ -208,13 +212,34 @@ impl<'a, W: Host> Keeper<'a, W> {
     /// Adds what only the record has. A failure leaves the census incomplete, and is dealt with when delivery meets it.
     pub(super) async fn complete(&mut self, census: &mut Census) {
         while let Some(query) = census.next_scan() {
-            let census = Mutex::new(&mut *census);
-            let add = |_: &Query, rows: &[_]| census.lock().add(rows);
-            let handle = self.handle.get_or_insert_default();
-            if handle.scan(&self.worker.context().records, self.worker.partition(), &[query], add).await.is_err() {
+            if self.peek(query).await.is_none_or(|rows| census.add(&rows).is_err()) {
                 return;
             }
         }
+    }
+
+    /// Reads rows without loading them. A failure is dealt with when delivery meets it.
+    pub(super) async fn peek(&mut self, query: Query) -> Option<Vec<Row>> {
+        let found = Mutex::new(Vec::new());
+        let keep = |_: &Query, rows: &[Row]| {
+            found.lock().extend_from_slice(rows);
+            Ok(())
+        };
+        self.handle
+            .get_or_insert_default()
+            .scan(&self.worker.context().records, self.worker.partition(), &[query], keep)
+            .await
+            .ok()?;
+        Some(found.into_inner())
+    }
+
+    /// Loads the lanes of up to [`PAGE_JOBS`] ascending messages, after making room for them.
+    pub(super) async fn load_holders(&mut self, messages: &[StoredMessage<'_>]) -> Option<()> {
+        if self.worker.lock().delivery.needs(Need::Eviction) {
+            self.write(Occasion::Memory).await?;
+        }
+        self.load(Rows::Among(messages)).await?;
+        self.load(Rows::Holding(messages)).await
     }
 
     /// Runs a scan for the workload. A failure is dealt with when delivery meets it.

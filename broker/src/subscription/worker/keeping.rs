@@ -9,6 +9,8 @@ pub(super) struct Keeping {
     pub(super) is_sleeping: bool,
     /// Another task is counting the messages that are due.
     pub(super) is_counting: bool,
+    /// Another one is counting the jobs by task.
+    pub(super) is_counting_tasks: bool,
     /// When the changes so far are written.
     pub(super) write_at: Option<Instant>,
     pub(super) scan_failure: Option<Box<RecordFault>>,
@@ -34,7 +36,7 @@ pub(super) struct RecordFault {
 
 impl Keeping {
     pub(super) const fn is_idle(&self) -> bool {
-        !self.is_running && !self.is_counting
+        !self.is_running && !self.is_counting && !self.is_counting_tasks
     }
 
     /// Why the record cannot be read or written.

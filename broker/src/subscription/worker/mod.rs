@@ -7,6 +7,7 @@
 //! | `Recover` | `recovery` |
 //! | The reads of a claim | `claims` |
 //! | `Scan`, `Write` | `keeper` |
+//! | `Swept` | `sweeper` |
 //! | `StoreLetters` | `dead_letter` |
 //! | `RemoveLetters` | `removal` |
 //!
@@ -32,6 +33,7 @@ mod former_calls;
 mod give_up;
 mod host;
 mod interrupt;
+mod inventory;
 mod jobs;
 mod keeper;
 mod keeping;
@@ -47,6 +49,7 @@ mod record_loss;
 mod recovery;
 mod removal;
 mod replayed;
+mod selected;
 mod selection;
 mod skipped;
 mod source;
@@ -54,6 +57,9 @@ mod stale;
 mod state;
 mod subscription_worker;
 mod suspension;
+mod sweeper;
+mod task_counts;
+mod task_load;
 mod timers;
 mod truncation;
 mod turn;
@@ -68,8 +74,10 @@ pub use jobs::list_jobs;
 pub use keeping::RecordDamage;
 pub use letter_gate::LetterGate;
 pub use pull_cursor::PullCursor;
+pub use selected::Selected;
 pub use skipped::apply_filter;
 pub use state::Summary;
 pub use subscription_worker::{SubscriptionWorker, Unreplayable};
+pub use task_load::TaskWorkload;
 pub use unfinished::{SeekPlan, Unfinished};
-pub use workload::{Workload, count_due};
+pub use workload::{Workload, prepare_workload};

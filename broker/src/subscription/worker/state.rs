@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{
-    Action, Blockage, CallId, Delivery, Demand, Event, How, KeyStanding, Losses, Obstacle, Phase, Request, Stale, Wanted,
+    Action, Blockage, CallId, Delivery, Demand, Ending, Event, How, KeyStanding, Losses, Obstacle, Phase, Request, Stale, Wanted,
 };
 use hqueue_metadata::{Checkpoint, Discards, Progress};
 use hqueue_protocol::id::MessageId;
@@ -18,6 +18,7 @@ use super::keeping::{Keeping, RecordDamage};
 use super::letters::Letters;
 use super::pulls::Pulls;
 use super::reading::Reading;
+use super::task_counts::TaskCounts;
 use super::timers::{GiveUpCheck, Timers};
 use super::uncounted::Uncounted;
 use crate::partition::TopicFilter;
@@ -40,6 +41,8 @@ pub struct Summary {
     /// A message that will expire before its wait ends.
     pub outlasting: Option<Obstacle>,
     pub is_retrying: bool,
+    /// A read of the store has failed.
+    pub is_suspended: bool,
     pub blockage: Option<Blockage>,
     /// The messages in calls.
     pub in_flight: u64,
@@ -93,6 +96,8 @@ pub(super) struct WorkerState {
     pub(super) outlasting: Option<Box<Outlasting>>,
     pub(super) letters: Letters,
     pub(super) keeping: Keeping,
+    /// Kept from a report until nothing is unfinished.
+    pub(super) task_counts: Option<Box<TaskCounts>>,
     pub(super) pulls: Option<Box<Pulls>>,
     pub(super) calls: Vec<(CallId, InFlightCall)>,
     pub(super) is_closed: bool,
@@ -111,6 +116,8 @@ impl WorkerState {
         filter: TopicFilter,
         lookahead: Lookahead,
     ) -> Self {
+        let mut letters = Letters::default();
+        letters.sweeping.is_due = !delivery.details().skips().is_empty();
         Self {
             checkpoint: CheckpointState::new(checkpoint, delivery.report().stored_token),
             delivery,
@@ -120,11 +127,12 @@ impl WorkerState {
             has_bid: false,
             reading: Reading::new(filter),
             timers: Timers::new(Instant::now()),
-            letters: Letters::default(),
+            letters,
             is_recovering: false,
             hold_revision: 0,
             outlasting: None,
             keeping: Keeping::default(),
+            task_counts: None,
             pulls: None,
             calls: Vec::new(),
             is_closed: false,
@@ -141,6 +149,7 @@ impl WorkerState {
 
     pub(super) fn handle_with(&mut self, event: Event<'_>, circumstances: Circumstances<'_, '_>) -> Losses {
         self.reading.observe(&event);
+        self.count_event(&event);
         self.letters.cancellations.observe(&event);
         let losses = self.delivery.handle(event, Instant::now());
         self.enter_endings(circumstances);
@@ -171,7 +180,36 @@ impl WorkerState {
             {
                 self.letters.replayed.add(&ending.ids, replay);
             }
+            self.count_ending(&ending, &circumstances);
             self.account.enter(ending, &mut circumstances, &mut self.checkpoint);
+        }
+    }
+
+    #[inline]
+    fn count_event(&mut self, event: &Event<'_>) {
+        let Some(counts) = &mut self.task_counts else { return };
+        match event {
+            Event::Read(chunk) => counts.on_read(&chunk.slices, chunk.end.id),
+            Event::Removed(start) => counts.forget_unread(start.unread.map_or(0, |unread| unread.messages)),
+            Event::Seek(..) | Event::Replay(_) | Event::Rescan { .. } | Event::RecordLost => self.task_counts = None,
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn count_ending(&mut self, ending: &Ending, circumstances: &Circumstances<'_, '_>) {
+        let Some(counts) = &mut self.task_counts else { return };
+        match (ending.how, circumstances) {
+            _ if self.delivery.report().checkpoint.id >= counts.counted_to() && !self.reading.is_behind => {
+                self.task_counts = None
+            }
+            (How::Stale(_, task), _) | (How::Dead, &Circumstances::Letter(_, task)) => counts.remove(task, ending.messages),
+            (How::Consumed, Circumstances::Call(Some(report))) => {
+                for (task, jobs) in report.tally.next_topics(u32::try_from(ending.messages).unwrap_or(u32::MAX)) {
+                    counts.remove(task, jobs.into());
+                }
+            }
+            _ => {}
         }
     }
 
@@ -242,6 +280,7 @@ impl WorkerState {
             && hold.revision() == self.hold_revision
             && self.keeping.is_idle()
             && !self.letters.is_storing
+            && !self.letters.sweeping.is_running
             && !self.letters.is_removing
             && self.letters.skip.is_none()
             && self.account.is_logged()
@@ -299,6 +338,7 @@ impl WorkerState {
             is_retrying: self.timers.suspended_until.is_some()
                 || self.checkpoint.current().attempts > 0
                 || obstacles.has_failures,
+            is_suspended: self.timers.suspended_until.is_some(),
             blockage: obstacles.blockage,
             in_flight: self.calls.iter().map(|(_, call)| u64::from(call.messages)).sum(),
             is_span_full: self.reading.has_unread && report.is_span_full,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_delivery::{Census, Event, HoldEvent, Need, Parallelism, Report, Token};
+use hqueue_delivery::{Census, Event, HoldEvent, Need, Parallelism, Report, Token, TopicId};
 use hqueue_metadata::{Checkpoint, Discards, Ordering, Progress, Selection};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
@@ -13,9 +13,10 @@ use super::cell::{StateCell, StateGuard};
 use super::context::WorkerContext;
 use super::host::{Host, Waits};
 use super::state::{Summary, Turn, WorkerState};
-use super::{ahead, dead_letter, give_up, keeper, log_start, record_loss, recovery, removal, truncation};
+use super::{ahead, dead_letter, give_up, keeper, log_start, record_loss, recovery, removal, sweeper, truncation};
 use crate::partition::{Guide, Tally, TopicFilter};
 use crate::subscription::report::{Mover, What};
+use crate::time::Moment;
 
 /// A count of the backlog, with the start, first running number and filter fingerprint for which it is valid.
 type KeyedTally = ((MessageId, u64, u64), Tally);
@@ -64,6 +65,7 @@ impl Host for SubscriptionWorker {
         self.queue_checkpoint(&mut state);
         dead_letter::schedule(self, &mut state);
         removal::schedule(self, &mut state);
+        sweeper::schedule(self, &mut state);
         self.schedule(state);
         result
     }
@@ -396,6 +398,15 @@ impl SubscriptionWorker {
     /// The messages that have left unfinished since the subscriber was added.
     pub fn discards(&self) -> Discards {
         if self.is_resting() { self.state.checkpoint().past().discards } else { self.lock().discards() }
+    }
+
+    /// The task and the start of the job that each call is running, if that task is known.
+    pub fn running_jobs(&self) -> Vec<(TopicId, Moment)> {
+        if self.is_resting() {
+            return Vec::new();
+        }
+        let state = self.lock();
+        state.calls.iter().filter_map(|(id, call)| Some((state.delivery.details().task_of(*id)?, call.began))).collect()
     }
 
     /// How many waits a `resume` would end.

@@ -1,8 +1,9 @@
 //! Divides a partition's lag into ready, running and waiting messages. Delivery knows those that it has read, and the store the rest.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hqueue_delivery::Query;
+use hqueue_delivery::{Phase, Query, Report, TopicId};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::StoreError;
@@ -12,6 +13,8 @@ use tokio::time::{Instant, timeout_at};
 use super::host::Host;
 use super::keeper::Keeper;
 use super::subscription_worker::SubscriptionWorker;
+use super::task_counts::TaskCounts;
+use super::task_load::{self, Basis, TaskWorkload};
 use crate::partition::MessageScanner;
 use crate::time::Moment;
 
@@ -19,12 +22,16 @@ use crate::time::Moment;
 const SEARCH_BYTES: usize = 256 << 10;
 
 /// The rest of the lag is waiting.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Workload {
     pub ready: u64,
     pub running: u64,
     /// When the oldest ready message became due.
     pub due: Option<Moment>,
+    /// Empty unless the subscriber is one for tasks.
+    pub tasks: BTreeMap<Option<TopicId>, TaskWorkload>,
+    /// The jobs of some partition have yet to be counted by task.
+    pub lacks_tasks: bool,
 }
 
 impl Workload {
@@ -32,6 +39,14 @@ impl Workload {
         self.ready += other.ready;
         self.running += other.running;
         self.due = self.due.into_iter().chain(other.due).min();
+        self.lacks_tasks |= other.lacks_tasks;
+        self.add_tasks(other.tasks.into_values());
+    }
+
+    fn add_tasks(&mut self, tasks: impl IntoIterator<Item = TaskWorkload>) {
+        for task in tasks {
+            self.tasks.entry(task.topic.as_ref().map(|topic| topic.id)).or_default().include(task);
+        }
     }
 
     /// `oldest` is the first stored message after the checkpoint.
@@ -39,10 +54,35 @@ impl Workload {
         if lag == 0 {
             return Self::default();
         }
-        let (report, mut known, is_stopped) = {
+        let (report, mut known, totals) = {
             let state = worker.lock();
-            (state.delivery.report(), state.delivery.details().workload(Instant::now(), Moment::now().0), state.is_stopped())
+            let report = state.delivery.report();
+            // The counts are dropped when the last job that they cover ends.
+            let is_caught_up = report.phase.reads() && report.token.is_none() && !state.reading.is_behind;
+            let totals = state.task_counts.as_deref().map_or(is_caught_up.then(Vec::new), TaskCounts::totals);
+            (report, state.delivery.details().workload(Instant::now(), Moment::now().0), totals)
         };
+        let mut workload = Self::without_tasks(worker, report, &mut known, lag, oldest, max_inspected).await;
+        workload.lacks_tasks = totals.is_none();
+        if let Some(totals) = totals.filter(|totals| !totals.is_empty()) {
+            let paused = worker.context.options().paused_topics().map(TopicId::of).collect();
+            let waiting = lag - workload.ready - workload.running;
+            let mut basis = Basis { lag, waiting, due: workload.due, known: known.tasks, paused };
+            Box::pin(basis.add_calls(worker, known.other_calls)).await;
+            workload.add_tasks(basis.divide(totals));
+        }
+        workload
+    }
+
+    async fn without_tasks(
+        worker: &SubscriptionWorker,
+        report: Report,
+        known: &mut hqueue_delivery::Workload,
+        lag: u64,
+        oldest: Option<MessageId>,
+        max_inspected: u64,
+    ) -> Self {
+        let is_stopped = matches!(report.phase, Phase::Stopped { .. });
         let running = known.running.min(lag);
         let gate = &worker.context.gate;
         if is_stopped || gate.is_paused() || gate.is_disabled() || gate.is_held() {
@@ -66,12 +106,20 @@ impl Workload {
         // The lanes may still have messages that have expired.
         let ready = known.ready.min(lag - running);
         let due_ms = known.due_ms.filter(|_| ready > 0).and_then(|due_ms| oldest.map(|id| id.timestamp).max(Some(due_ms)));
-        Self { ready, running, due: due_ms.map(Moment) }
+        Self { ready, running, due: due_ms.map(Moment), ..Self::default() }
     }
 }
 
-/// Counts the messages in the record that have become due since the last report. At the deadline, that goes on in the background.
-pub async fn count_due(worker: &Arc<SubscriptionWorker>, deadline: Instant) {
+/// Counts what a [`Workload`] needs and memory does not have. At the deadline, that goes on in the background.
+pub async fn prepare_workload(worker: &Arc<SubscriptionWorker>, deadline: Instant) {
+    count_due(worker, deadline).await;
+    if worker.context.reporter.tasks.is_enabled() && !worker.is_resting() {
+        task_load::count(worker, deadline).await;
+    }
+}
+
+/// Counts the messages in the record that have become due since the last report.
+async fn count_due(worker: &Arc<SubscriptionWorker>, deadline: Instant) {
     let now = Instant::now();
     if worker.is_resting() || next_scan(worker, now).is_none() || std::mem::replace(&mut worker.lock().keeping.is_counting, true)
     {

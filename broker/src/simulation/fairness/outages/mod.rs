@@ -1,5 +1,6 @@
 //! One task's outage harms neither its own backlog nor another task. These tests use random workloads, and `cases` has fixed ones.
 
+mod backlog;
 mod cases;
 mod shop;
 

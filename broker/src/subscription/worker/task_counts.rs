@@ -1,0 +1,118 @@
+//! How many unfinished jobs each task has in a partition.
+//!
+//! Lanes know only some of their jobs' tasks, so a report has the jobs counted once (`task_load`). Reads and endings then keep the counts
+//! right. Jobs that leave with an unknown task, as by expiry, make them drift until the next count.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hqueue_delivery::{Topic, TopicId};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+use tokio::time::Instant;
+
+use crate::subscription::report::MAX_TASK_ROWS;
+
+/// A task, or `None` for those without a row, and its unfinished jobs.
+pub(super) type TaskTotal = (Option<Arc<Topic>>, u64);
+
+/// After a count, the next one waits this many times as long, so that steady expiry costs 2% of a core at most.
+const REST_FACTOR: u32 = 50;
+
+#[derive(Debug)]
+pub(super) struct TaskCounts {
+    /// A number is negative while a job has ended that the count has yet to reach.
+    tasks: BTreeMap<Option<TopicId>, (Option<Arc<Topic>>, i64)>,
+    counted_to: MessageId,
+    /// The counted jobs that delivery has not read.
+    unread: u64,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Counting { began: Instant, earlier: Option<Vec<TaskTotal>> },
+    Counted { rests_until: Instant },
+}
+
+impl TaskCounts {
+    /// The caller has to add the unfinished jobs up to `read_to`. Until then, reports get the `earlier` totals.
+    pub(super) fn new(read_to: MessageId, earlier: Option<Vec<TaskTotal>>) -> Self {
+        Self { tasks: BTreeMap::new(), counted_to: read_to, unread: 0, stage: Stage::Counting { began: Instant::now(), earlier } }
+    }
+
+    pub(super) fn finish_count(&mut self) {
+        if let Stage::Counting { began, .. } = self.stage {
+            self.stage = Stage::Counted { rests_until: Instant::now() + began.elapsed() * REST_FACTOR };
+        }
+    }
+
+    pub(super) const fn counted_to(&self) -> MessageId {
+        self.counted_to
+    }
+
+    /// Whether to count again, if delivery has read this many unfinished jobs.
+    pub(super) fn is_outdated(&self, unfinished: u64) -> bool {
+        let sum: u64 = self.tasks.values().map(|(_, jobs)| jobs.unsigned_abs()).sum();
+        matches!(self.stage, Stage::Counted { rests_until } if rests_until <= Instant::now()) && sum != unfinished + self.unread
+    }
+
+    pub(super) fn totals(&self) -> Option<Vec<TaskTotal>> {
+        if let Stage::Counting { earlier, .. } = &self.stage {
+            return earlier.clone();
+        }
+        let unfinished = self.tasks.values().filter(|(_, jobs)| *jobs > 0);
+        Some(unfinished.map(|(topic, jobs)| (topic.clone(), jobs.unsigned_abs())).collect())
+    }
+
+    pub(super) fn add(&mut self, name: &[u8], jobs: u64) {
+        let row = self.row_of(TopicId::of(name));
+        let (topic, count) = self.tasks.entry(row).or_default();
+        if topic.is_none() {
+            *topic = row.map(|_| Topic::new(name));
+        }
+        *count = count.saturating_add_unsigned(jobs);
+    }
+
+    pub(super) fn remove(&mut self, task: TopicId, jobs: u64) {
+        let (_, count) = self.tasks.entry(self.row_of(task)).or_default();
+        *count = count.saturating_sub_unsigned(jobs);
+    }
+
+    /// Adds the jobs after this id, and returns their number.
+    pub(super) fn add_after(&mut self, after: MessageId, slices: &[StoredSlice]) -> u64 {
+        let messages = slices.iter().filter(|slice| slice.last > after).flat_map(StoredSlice::messages).flatten();
+        let mut topics = messages.filter(|message| message.id > after).map(|message| message.topic).peekable();
+        let mut added = 0;
+        while let Some(topic) = topics.next() {
+            let jobs = 1 + std::iter::from_fn(|| topics.next_if_eq(&topic)).count() as u64;
+            self.add(topic, jobs);
+            added += jobs;
+        }
+        added
+    }
+
+    /// Adds the new ones among these messages, which are all that the subscriber has up to `to`.
+    pub(super) fn extend(&mut self, slices: &[StoredSlice], to: MessageId) {
+        self.unread += self.add_after(self.counted_to, slices);
+        self.counted_to = self.counted_to.max(to);
+    }
+
+    /// The same for a read by delivery.
+    pub(super) fn on_read(&mut self, slices: &[StoredSlice], to: MessageId) {
+        self.extend(slices, to);
+        self.forget_unread(if to == self.counted_to {
+            u64::MAX
+        } else {
+            slices.iter().map(|slice| u64::from(slice.count)).sum()
+        });
+    }
+
+    pub(super) const fn forget_unread(&mut self, jobs: u64) {
+        self.unread = self.unread.saturating_sub(jobs);
+    }
+
+    fn row_of(&self, task: TopicId) -> Option<TopicId> {
+        Some(task).filter(|_| self.tasks.len() < MAX_TASK_ROWS || self.tasks.contains_key(&Some(task)))
+    }
+}

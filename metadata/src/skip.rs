@@ -1,0 +1,68 @@
+//! A `skip` of many messages that a subscriber has not completed in a partition.
+
+use hqueue_protocol::id::MessageId;
+use serde::{Deserialize, Serialize};
+
+/// The matching messages become dead letters instead of being sent. A part that is `None` matches every message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PendingSkip {
+    /// The hash of their topic.
+    pub topic: Option<u64>,
+    /// The hash of their key.
+    pub key: Option<u64>,
+    /// Later messages are not affected.
+    pub to: MessageId,
+}
+
+/// The form in a checkpoint node.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SkipFields {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(default)]
+    to: String,
+}
+
+impl PendingSkip {
+    #[must_use]
+    pub const fn new(topic: Option<u64>, key: Option<u64>, to: MessageId) -> Self {
+        Self { topic, key, to }
+    }
+}
+
+impl SkipFields {
+    pub(crate) fn new(skip: &PendingSkip) -> Self {
+        let text = |hash: u64| format!("{hash:x}");
+        Self { topic: skip.topic.map(text), key: skip.key.map(text), to: skip.to.to_string() }
+    }
+
+    /// An invalid entry is ignored, because it could otherwise match more than the command did.
+    pub(crate) fn parse(&self) -> Option<PendingSkip> {
+        let hash = |text: Option<&str>| text.map(|text| u64::from_str_radix(text, 16)).transpose().ok();
+        let skip = PendingSkip::new(hash(self.topic.as_deref())?, hash(self.key.as_deref())?, self.to.parse().ok()?);
+        (skip.topic.is_some() || skip.key.is_some()).then_some(skip)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Checkpoint, Progress};
+
+    #[test]
+    fn skips_are_stored_with_the_checkpoint() {
+        let progress = Progress { skips: vec![PendingSkip::new(Some(255), None, MessageId::new(7, 1))], ..Progress::default() };
+        let (payload, _) = progress.to_payload(Checkpoint::at(MessageId::MIN), usize::MAX);
+        assert!(payload.ends_with(br#""skips":[{"topic":"ff","to":"7:1"}]}"#));
+        assert_eq!(Progress::from_payload(&payload, MessageId::MIN), progress);
+    }
+
+    #[test]
+    fn an_invalid_skip_matches_nothing() {
+        let payload = br#"{"workers":true,"skips":[{"topic":"x","key":"1","to":"7:1"},{"to":"7:1"},{"topic":"1"}]}"#;
+        assert_eq!(Progress::from_payload(payload, MessageId::MIN), Progress { has_workers: true, ..Progress::default() });
+    }
+}
