@@ -4,6 +4,7 @@ use hqueue_protocol::generated::{TTaskStatus, TWorkerStatus};
 use serde::Serialize;
 
 use crate::text::escaped;
+use crate::workload::Workload;
 
 /// The figures of one task. The counters start at zero when a broker starts.
 #[derive(Debug, Serialize)]
@@ -17,6 +18,11 @@ pub(crate) struct TaskStatus {
     failed: i64,
     /// Jobs that became dead letters.
     dead: i64,
+    /// Jobs that the task's `expires` or `missed` has skipped.
+    skipped: i64,
+    /// Absent if the broker does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    workload: Option<Workload>,
     /// The time that all attempts ran.
     run_seconds: f64,
     /// In the last five minutes.
@@ -42,6 +48,8 @@ impl From<TTaskStatus> for TaskStatus {
             finished: task.finished.unwrap_or_default(),
             failed: task.failed.unwrap_or_default(),
             dead: task.dead.unwrap_or_default(),
+            skipped: task.skipped.unwrap_or_default(),
+            workload: task.workload.map(Workload::from),
             run_seconds: task.run_micros.unwrap_or_default() as f64 / 1e6,
             recent_finished: task.recent_finished.unwrap_or_default(),
             recent_failed: task.recent_failed.unwrap_or_default(),

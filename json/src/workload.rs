@@ -3,7 +3,7 @@
 use hqueue_protocol::generated::TWorkload;
 use serde::Serialize;
 
-/// A subscriber's unfinished messages. The three counts add up to its lag.
+/// The unfinished messages of a subscriber or a task. A subscriber's three counts add up to its lag.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Workload {

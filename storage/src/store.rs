@@ -244,6 +244,12 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// Sets how many of the queue's partitions this store holds, initially all. It gets that fraction of the queue's size limit.
     fn set_share(&self, partitions: i16);
 
+    /// The bytes that count towards the size limit, if that is known without a read. Expired messages may still be included.
+    #[doc(hidden)]
+    fn used_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Sets whether further appends are compressed, if the store does that itself. Readers, statistics and size limits see no
     /// difference. The setting is not stored, and is off after each open.
     fn set_compressed(&self, _is_compressed: bool) {}

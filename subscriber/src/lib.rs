@@ -197,7 +197,7 @@ pub use self::admin::{
     DelayedPut, EndedWaits, Explanation, InterruptTarget, Interrupted, JobState, JobStatus, KeyReport, MessageStanding,
     PartitionReport, PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary,
     RedriveReport, Redriven, SkippedKey, SkippedMessages, SubscriberChanges, SubscriberSpec, SubscriptionReport,
-    SubscriptionStatus, TaskReport, WhenFull, WorkerReport, Workload,
+    SubscriptionStatus, TaskReport, TaskWorkload, WhenFull, WorkerReport, Workload,
 };
 pub use self::background::BackgroundError;
 pub use self::consume_error::{BatchError, ConsumeError};

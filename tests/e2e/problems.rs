@@ -34,16 +34,19 @@ const SCRIPTS: &[(&str, &str)] = &[
     ("keys_failing", "add_subscriber Q s --address BAD --ordering key --max-attempts 9999; put Q --topic t --key secret v"),
     ("stuck", "alter Q --ttl 1h --yes; add_subscriber Q s --address BAD --retry-min 9h --retry-max 9h; put Q --topic t v"),
     ("dead_letters", "add_subscriber Q s --address BAD --max-attempts 1; put Q --topic t v"),
+    ("letters_expiring", "alter Q --ttl 50m --yes; add_subscriber Q s --address BAD --max-attempts 1; put Q --topic t v"),
+    ("endpoints_failing", "create events --partitions 1; add_subscriber Q s --address DOWN --notify events; put Q --topic t v"),
     ("disabled", "add_subscriber Q s; put Q --topic t v; disable Q"),
     ("paused", "add_subscriber Q s; pause Q s; put Q --topic t v"),
     ("task_paused", "add_subscriber Q s; pause Q s --topic t"),
     ("keys_waiting", "add_subscriber Q s --address GOOD --ordering key --rate-per-key 1/h; put Q --topic t --key k a b c"),
 ];
 const OF_TASKS: [&str; 2] = ["task_failing", "task_unknown"];
-/// These begin only after a minute, so `broker/src/simulation/problems.rs` provokes them.
-const SIMULATED: [&str; 2] = ["lagging", "workers_full"];
+/// These begin only after a minute, so `problems.rs` and `alerts` in `broker/src/simulation` provoke them.
+const SIMULATED: [&str; 5] = ["lagging", "behind", "workers_full", "task_hung", "task_skipping"];
 /// A kind and its queue.
-const OF_STORE: [(&str, &str); 6] = [
+const OF_STORE: [(&str, &str); 7] = [
+    ("nearly_full", "full"),
     ("puts_rejected", "full"),
     ("delayed", "full"),
     ("messages_lost", "damaged"),
@@ -145,7 +148,7 @@ fn of_store() {
     // This inspects the data directory, which the broker would otherwise do after some minutes.
     run(&broker, "status").text();
     run(&broker, "alter full --max-bytes 100000 --yes").text();
-    let put = format!("put full --topic t {}", "x".repeat(60_000));
+    let put = format!("put full --topic t {}", "x".repeat(85_000));
     run(&broker, &put).text();
     run(&broker, &format!("{put} --delay 1ms")).text();
     assert_ne!(run(&broker, &put).code, Some(0));
@@ -186,6 +189,39 @@ fn paused_subscribers_do_not_hide_a_blocked_one() {
     wait("it blocks", PATIENCE, || broker.subscription("q", "zebra").state() == "blocked");
     assert_eq!(problems(&broker)[0]["subscriber"], "zebra");
     assert_eq!(Http::new(&broker).get("overview")["queues"][0]["unhealthy"][0]["name"], "zebra");
+}
+
+#[test]
+fn a_customer_fails_the_check_only_together_with_many_others() {
+    let broker = Broker::start();
+    let bad = Receiver::start(|_, _| status("500"));
+    broker.create("q", 1);
+    broker.create("events", 1);
+    for n in 0..5 {
+        run(&broker, &format!("add_subscriber q c{n} --topic t{n} --address {} --notify events --max-attempts 9999", bad.url()))
+            .text();
+    }
+    run(&broker, "put q --topic t0 v").text();
+    wait("it is a notice", PATIENCE, || problems(&broker).iter().any(|problem| problem["kind"] == "retrying"));
+    run(&broker, "status --check").text();
+    run(&broker, "put q --topic t1 v").text();
+    wait("the check fails", PATIENCE, || run(&broker, "status q --check").err.contains("1 problem: over 20% of the subscribers"));
+    run(&broker, "pause q c0").text();
+    run(&broker, "pause q c1").text();
+    wait("the check passes", PATIENCE, || run(&broker, "status --check").code == Some(0));
+}
+
+#[test]
+fn a_deleted_subscriber_leaves_no_series() {
+    let broker = Broker::start();
+    let bad = Receiver::start(|_, _| status("500"));
+    broker.create("q", 1);
+    broker.subscribe("q", "gone", &bad.url(), &[("max-attempts", "1")]);
+    broker.put("q", 0, &["v"]);
+    wait("it has a dead letter", PATIENCE, || broker.metrics().sum("hqueue_dead_letters", &[]) > 0.0);
+    run(&broker, "delete_subscriber q gone --yes").text();
+    wait("its series end", PATIENCE, || !broker.metrics().samples.keys().any(|series| series.contains("\"gone\"")));
+    assert!(run(&broker, "status --check").text().contains("has dead letters"));
 }
 
 #[test]

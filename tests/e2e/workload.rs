@@ -36,7 +36,8 @@ fn deferred_jobs_wait_and_have_no_age_also_after_a_restart() {
     broker.stop();
     broker.restart();
     assert_eq!(expect(&broker, [0, 0, 12]), 0.0);
-    assert!(!broker.metrics().samples.keys().any(|series| series.starts_with("hqueue_ready_")), "a webhook has no zeros");
+    let has_zero = broker.metrics().samples.keys().any(|series| series.starts_with("hqueue_running_messages"));
+    assert!(has_zero, "a webhook with a lag has all of its series");
     let table = run(&broker, "status q").text().split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(table.contains("CONNECTIONS READY RUNNING WAITING READY FOR") && table.contains(" 0 0 12 0.0 s"), "{table}");
 }

@@ -27,3 +27,17 @@ fn an_outage_shows_every_offline_partition_and_that_dead_letters_are_not_counted
         assert!(warnings.iter().any(|warning| warning.contains("q.dlq is offline")), "{warnings:?}");
     }
 }
+
+#[test]
+fn a_queue_is_nearly_full_if_one_brokers_share_is() {
+    let server = Postgres::start();
+    let brokers = start([&server.url(), &server.url()], SHORT);
+    brokers[0].run(&["create", "q", "--partitions", "2", "--max-bytes", "200000"]).text();
+    wait_until_even(&brokers, "q");
+    brokers[0].put("q", 0, &[&"x".repeat(70_000)]);
+    assert!(!brokers[0].run(&["status", "q"]).text().contains("--max-bytes"));
+    brokers[0].put("q", 0, &[&"x".repeat(20_000)]);
+    for broker in &brokers {
+        wait("there is a notice", PATIENCE, || broker.run(&["status", "q"]).text().contains("is at 90% of its --max-bytes"));
+    }
+}

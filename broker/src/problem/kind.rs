@@ -21,6 +21,10 @@ impl Severity {
         }
     }
 
+    pub fn assign(self, problem: &mut TProblem) {
+        problem.severity = Some(self.name().to_owned());
+    }
+
     pub fn of(problem: &TProblem) -> Self {
         match problem.severity.as_deref() {
             Some("critical") => Self::Critical,
@@ -77,7 +81,9 @@ kinds! {
     TaskFailing "task_failing" Warning,
     TaskUnknown "task_unknown" Warning,
     TaskExpired "task_expired" Warning,
+    TaskHung "task_hung" Warning,
     WorkersFull "workers_full" Warning,
+    EndpointsFailing "endpoints_failing" Warning,
     Waiting "waiting" Warning,
     Retrying "retrying" Warning,
     EndpointDown "endpoint_down" Warning,
@@ -86,6 +92,10 @@ kinds! {
     Stuck "stuck" Warning,
     Other "other" Warning,
     DeadLetters "dead_letters" Warning,
+    NearlyFull "nearly_full" Notice,
+    LettersExpiring "letters_expiring" Notice,
+    TaskSkipping "task_skipping" Notice,
+    Behind "behind" Notice,
     Lagging "lagging" Notice,
     Disabled "disabled" Notice,
     Paused "paused" Notice,
@@ -94,6 +104,11 @@ kinds! {
 }
 
 impl Kind {
+    /// A problem can have another one in its circumstances.
+    pub const fn usual_severity(self) -> Severity {
+        self.row().1
+    }
+
     /// A problem without a subject. The summary must not quote a key or a webhook's response, which have fields of their own.
     pub fn problem(self, summary: impl Into<String>) -> TProblem {
         let (name, severity) = self.row();

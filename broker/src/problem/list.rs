@@ -46,7 +46,7 @@ fn join(kept: &mut TProblem, other: &mut TProblem) {
     if (other.backlog.is_some(), &other.error_time) > (kept.backlog.is_some(), &kept.error_time) {
         std::mem::swap(kept, other);
     }
-    kept.severity = Some(severity.name().to_owned());
+    severity.assign(kept);
     kept.backlog = kept.backlog.into_iter().chain(other.backlog).reduce(i64::saturating_add);
     if let Some(keys) = other.keys.take() {
         let all: BTreeSet<_> = kept.keys.take().into_iter().flatten().chain(keys).collect();

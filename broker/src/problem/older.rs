@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_protocol::generated::{TClusterStatus, TProblem, TQueueStatus, TSubscriptionStatus};
 
+use super::findings::Findings;
 use super::released::EVERY_QUEUE;
 use super::sentence::BEFORE_KEY;
 use super::status::{finish_cluster, finish_queue, text};
@@ -31,7 +32,7 @@ pub fn complete_cluster(status: &mut TClusterStatus, subscribers: impl Fn(&str) 
 pub fn complete_subscribers(queue: &str, subscribers: &mut [TSubscriptionStatus]) {
     for status in subscribers.iter_mut().filter(|status| status.problems.is_none()) {
         status.problems = Some(status.warnings.iter().flatten().map(|warning| of_warning(warning)).collect());
-        subscriber::decide(status, queue, false);
+        subscriber::decide(status, queue, &Findings::default());
     }
 }
 

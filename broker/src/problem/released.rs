@@ -22,11 +22,23 @@ pub(super) fn is_warning(problem: &TProblem) -> bool {
             | Kind::Waiting
             | Kind::Retrying
             | Kind::TaskFailing
+            | Kind::TaskHung
             | Kind::KeysFailing
             | Kind::DeadLetters
     );
     let is_partition_state = problem.subscriber.is_none() && problem.partition.is_some();
-    !has_field && !is_partition_state && Severity::of(problem) != Severity::Notice
+    !has_field && !is_partition_state && is_fault(problem)
+}
+
+/// The released fields also describe the faults of a subscriber that are only notices, such as those of a customer's endpoint.
+fn is_fault(problem: &TProblem) -> bool {
+    let kind = Kind::of(problem);
+    let severity = if problem.subscriber.is_some() && !matches!(kind, Kind::Other | Kind::TaskFailing) {
+        kind.usual_severity()
+    } else {
+        Severity::of(problem)
+    };
+    severity != Severity::Notice
 }
 
 /// They leave out the errors, because an older broker would not hide a webhook's response in a warning.
@@ -58,7 +70,7 @@ pub fn set_cluster_warnings(status: &mut TClusterStatus) {
 
 /// Whether its subscriber belongs in `unhealthy`.
 pub fn is_unhealthy(problem: &TProblem) -> bool {
-    Severity::of(problem) != Severity::Notice || matches!(Kind::of(problem), Kind::Paused | Kind::Disabled)
+    is_fault(problem) || matches!(Kind::of(problem), Kind::Paused | Kind::Disabled)
 }
 
 /// The label `cause`, if it holds messages back. Each has a row in the first table of `docs/alerts.md`.

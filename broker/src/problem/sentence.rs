@@ -43,6 +43,7 @@ pub fn write(problem: &mut TProblem) {
 pub fn headline(problem: &TProblem) -> String {
     let keys = match problem.keys.as_deref().unwrap_or_default() {
         [] => String::new(),
+        keys @ [_, _, ..] if keys.iter().all(|key| key == HIDDEN.as_bytes()) => format!(": {} {HIDDEN}", keys.len()),
         keys if Kind::of(problem) == Kind::KeysFailing => {
             let names: Vec<_> = keys.iter().map(|key| key_name(key)).collect();
             format!(": {}", names.join(", "))

@@ -1,48 +1,50 @@
 //! The problems that follow from a subscriber's figures.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hqueue_protocol::duration;
-use hqueue_protocol::generated::{TBlockedPartition, TProblem, TSubscriptionStatus, TTaskStatus, TWorkerStatus};
+use hqueue_protocol::generated::{TBlockedPartition, TProblem, TSubscriptionStatus, TWorkerStatus};
 use hqueue_protocol::text::escaped;
 
+use super::findings::{Excuse, Findings, TaskFindings};
 use super::sentence::{and_more, with_error};
-use super::{Kind, Severity, list, released};
+use super::{Kind, Severity, list, released, tasks};
 
 /// More tasks with the same kind of problem would push the other problems off the screen.
 pub const LISTED_TASKS: usize = 20;
-/// A task is named if this share of its attempts fails. Rarer errors are what retries are for.
-const FAILING_PERCENT: i64 = 10;
 /// Longer than a burst takes to drain, or a worker to restart.
 const LATE: Duration = Duration::from_secs(60);
+/// Late enough for an alert, and well below the usual TTLs.
+const VERY_LATE: Duration = Duration::from_secs(15 * 60);
 
 /// Completes `problems`, which already has those that the figures do not show, and derives `warnings`.
-pub fn decide(status: &mut TSubscriptionStatus, queue: &str, is_disabled: bool) {
-    let mut problems = status.problems.take().unwrap_or_default();
-    let failing_tasks = of_failing_tasks(status);
-    // The task that the stored failures name only stands in when no failure is recent.
-    if !failing_tasks.is_empty() || !has_retries(status) {
-        problems.retain(|problem| Kind::of(problem) != Kind::TaskFailing);
-    }
+pub fn decide(status: &mut TSubscriptionStatus, queue: &str, findings: &Findings) {
+    let is_failing_task = |problem: &TProblem| Kind::of(problem) == Kind::TaskFailing;
+    let (waiting, mut problems): (Vec<_>, Vec<_>) = status.problems.take().into_iter().flatten().partition(is_failing_task);
+    problems.extend(tasks::problems(status, findings, waiting));
     // A worker that is at fault would fail on the other tasks too.
-    let works = |task: &TTaskStatus| task.recent_finished > Some(0) && task.recent_failed == Some(0);
-    if !failing_tasks.is_empty() && status.tasks.iter().flatten().any(works) {
+    let works = |task: &TaskFindings| task.trend.recent.finished > 0 && !task.trend.outcomes().is_failing();
+    if problems.iter().any(is_failing_task) && findings.tasks.values().any(works) {
         problems.retain(|problem| Kind::of(problem) != Kind::EndpointFailing);
     }
-    problems.extend(of_state(status, is_disabled, &problems));
+    problems.extend(of_state(status, findings.is_queue_disabled, &problems));
     problems.extend(status.blocked_partitions.iter().flatten().map(of_blocked_partition));
     if let (Some(expired @ 1..), Some(0)) = (status.expired_messages, status.delivered) {
         problems.push(Kind::Expired.problem(format!("nothing delivered, and {expired} expired unread")));
     }
     problems.extend(of_keys(status));
-    problems.extend(failing_tasks);
-    problems.extend(of_ready_messages(status));
+    problems.extend(of_ready_messages(status, findings));
     for topic in status.paused_topics.iter().flatten().take(LISTED_TASKS) {
         let summary = format!("topic {} is paused", escaped(topic));
         problems.push(TProblem { topic: Some(topic.clone()), ..Kind::TaskPaused.problem(summary) });
     }
+    for problem in &mut problems {
+        if findings.excuse.is_some_and(|excuse| is_excused(Kind::of(problem), excuse)) {
+            Severity::Notice.assign(problem);
+        }
+    }
+    problems.extend(findings.unsent_events.iter().map(|text| Kind::Stuck.problem(text)));
     let name = String::from_utf8_lossy(status.name.as_deref().unwrap_or_default());
     for problem in &mut problems {
         problem.queue = Some(queue.to_owned());
@@ -51,6 +53,20 @@ pub fn decide(status: &mut TSubscriptionStatus, queue: &str, is_disabled: bool) 
     list::arrange(&mut problems);
     status.warnings = Some(released::warnings(&problems));
     status.problems = Some(problems);
+}
+
+fn is_excused(kind: Kind, excuse: Excuse) -> bool {
+    match kind {
+        Kind::Retrying | Kind::KeysFailing => true,
+        Kind::Blocked
+        | Kind::Failing
+        | Kind::Expired
+        | Kind::Waiting
+        | Kind::EndpointDown
+        | Kind::EndpointFailing
+        | Kind::Stuck => excuse == Excuse::Customer,
+        _ => false,
+    }
 }
 
 fn of_state(status: &TSubscriptionStatus, is_disabled: bool, known: &[TProblem]) -> Option<TProblem> {
@@ -106,70 +122,45 @@ fn of_keys(status: &TSubscriptionStatus) -> Vec<TProblem> {
     problems
 }
 
-fn has_retries(status: &TSubscriptionStatus) -> bool {
-    matches!(status.state.as_deref(), Some("retrying" | "failing" | "blocked"))
+fn of_ready_messages(status: &TSubscriptionStatus, findings: &Findings) -> Vec<TProblem> {
+    let Some(workload) = status.workload.as_ref().filter(|workload| workload.ready > Some(0)) else { return Vec::new() };
+    let age = Duration::try_from_secs_f64(workload.ready_seconds.map_or(0.0, f64::from)).unwrap_or_default();
+    let mut problems = Vec::from_iter(of_hung_workers(status, findings, age).or_else(|| of_lag(status, age)));
+    for problem in &mut problems {
+        problem.backlog = workload.ready;
+    }
+    if age >= VERY_LATE {
+        problems.push(Kind::Behind.problem(format!("a message has been ready for over {}", duration::format(VERY_LATE))));
+    }
+    problems
 }
 
-/// Names the tasks behind a subscriber's retries and new dead letters.
-fn of_failing_tasks(status: &TSubscriptionStatus) -> Vec<TProblem> {
-    let mut tasks: Vec<_> = status.tasks.iter().flatten().filter(|task| task.recent_failed > Some(0)).collect();
-    tasks.sort_by_key(|task| Reverse(task.recent_failed));
-    let all_failed: i64 = tasks.iter().filter_map(|task| task.recent_failed).sum();
-    let problem = |task: &TTaskStatus| {
-        let topic = task.topic.clone()?;
-        let failed = task.recent_failed?;
-        let percent = 100 * failed / (failed + task.recent_finished.unwrap_or_default());
-        // Right after a bad deployment, a task's share is still small, but most failures are its own.
-        let stands_out = percent >= FAILING_PERCENT || 2 * failed > all_failed;
-        let severity = if stands_out && (has_retries(status) || task.dead_letters > Some(0)) {
-            Severity::Warning
-        } else if percent >= FAILING_PERCENT && task.dead > Some(0) {
-            // Its letters have been dealt with, or another broker stores and reports them.
-            Severity::Notice
-        } else {
-            return None;
-        };
-        let share = if percent == 0 { "under 1".to_owned() } else { percent.to_string() };
-        let summary = format!("task {} has failed in {share}% of its recent attempts", escaped(&topic));
-        let problem = TProblem {
-            severity: Some(severity.name().to_owned()),
-            topic: Some(topic),
-            partition: task.last_error_partition,
-            message_i_d: task.last_error_i_d.clone(),
-            ..Kind::TaskFailing.problem(summary)
-        };
-        Some(with_error(problem, task.last_error.as_deref(), task.last_error_time.clone()))
-    };
-    tasks.into_iter().filter_map(problem).take(LISTED_TASKS).collect()
-}
-
-fn of_ready_messages(status: &TSubscriptionStatus) -> Option<TProblem> {
-    let workload = status.workload.as_ref()?;
-    if workload.ready <= Some(0) {
+fn of_lag(status: &TSubscriptionStatus, age: Duration) -> Option<TProblem> {
+    if age < LATE || !matches!(status.state.as_deref(), Some("active" | "retrying")) {
         return None;
     }
-    let age = Duration::try_from_secs_f64(workload.ready_seconds?.floor()).ok()?;
+    let workers = status.workers.as_deref().unwrap_or_default();
+    let are_busy = !workers.is_empty() && workers.iter().all(|worker| worker.full_ms.is_some());
+    let detail = are_busy.then(|| "; every slot is in use, and `jobs` shows by what".to_owned());
+    Some(TProblem { detail, ..Kind::Lagging.problem(format!("over {} behind", duration::format(LATE))) })
+}
+
+/// Slots with jobs that are still within their time are only busy.
+fn of_hung_workers(status: &TSubscriptionStatus, findings: &Findings, ready_age: Duration) -> Option<TProblem> {
     let is_late = |ms: i64| Duration::from_millis(ms.unsigned_abs()) >= LATE;
-    // A task's own slots are a limit that is meant to be reached.
-    let is_full = |worker: &&TWorkerStatus| worker.own_slots != Some(true) && worker.full_ms.is_some_and(is_late);
-    let (full, others): (Vec<_>, Vec<_>) = status.workers.iter().flatten().partition(is_full);
-    let late = duration::format(LATE);
+    let is_hung = |worker: &&TWorkerStatus| {
+        worker.full_ms.is_some_and(is_late) && worker.name.as_ref().is_some_and(|name| findings.hung_workers.contains(name))
+    };
+    let (hung, others): (Vec<_>, Vec<_>) = status.workers.iter().flatten().partition(is_hung);
     let whose = match others.as_slice() {
-        _ if full.is_empty() => None,
-        [] => Some(String::new()),
-        _ if age >= LATE => exclusive_task(&full, &others).map(|topic| format!(" for task {}", escaped(topic))),
-        _ => None,
+        _ if hung.is_empty() => return None,
+        [] => String::new(),
+        _ if ready_age >= LATE => format!(" for task {}", escaped(exclusive_task(&hung, &others)?)),
+        _ => return None,
     };
-    let problem = if let Some(whose) = whose {
-        let summary = format!("every worker{whose} is full and has finished nothing for over {late}");
-        let advice = "; stop their jobs with `skip --interrupt`, or restart them if `jobs` lists none";
-        TProblem { detail: Some(advice.to_owned()), ..Kind::WorkersFull.problem(summary) }
-    } else if age >= LATE && matches!(status.state.as_deref(), Some("active" | "retrying")) {
-        Kind::Lagging.problem(format!("over {late} behind"))
-    } else {
-        return None;
-    };
-    Some(TProblem { backlog: workload.ready, ..problem })
+    let summary = format!("every worker{whose} is full and has finished nothing for over {}", duration::format(LATE));
+    let advice = "; jobs that were cancelled still hold the slots, so restart those workers";
+    Some(TProblem { detail: Some(advice.to_owned()), ..Kind::WorkersFull.problem(summary) })
 }
 
 /// A task of these workers that none of the others takes.

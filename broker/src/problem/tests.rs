@@ -1,9 +1,13 @@
+use std::time::Duration;
+
 use hqueue_protocol::generated::{
     TClusterStatus, TPartitionStatus, TProblem, TQueueStatus, TQueueSummary, TSubscriptionStatus, TTaskStatus, TWorkerStatus,
     TWorkload,
 };
 
-use super::{Kind, list, older, rules, sentence, subscriber};
+use super::findings::{Excuse, Findings, TaskFindings};
+use super::trend::{Outcomes, TaskTrend};
+use super::{Kind, Severity, list, older, rules, sentence, subscriber};
 
 /// As a broker before 0.1.4 reports it.
 fn status(name: &str, state: &str, lag: i64) -> TSubscriptionStatus {
@@ -17,8 +21,12 @@ fn status(name: &str, state: &str, lag: i64) -> TSubscriptionStatus {
     }
 }
 
-fn decide(mut status: TSubscriptionStatus) -> Vec<TProblem> {
-    subscriber::decide(&mut status, "q", false);
+fn decide(status: TSubscriptionStatus) -> Vec<TProblem> {
+    decide_with(status, &Findings { hung_workers: ["hung".to_owned()].into(), ..Findings::default() })
+}
+
+fn decide_with(mut status: TSubscriptionStatus, findings: &Findings) -> Vec<TProblem> {
+    subscriber::decide(&mut status, "q", findings);
     status.problems.unwrap()
 }
 
@@ -30,14 +38,33 @@ fn kinds(status: TSubscriptionStatus) -> Vec<Kind> {
     decide(status).iter().map(Kind::of).collect()
 }
 
-fn task(topic: &str, finished: i64, failed: i64) -> TTaskStatus {
-    TTaskStatus {
-        topic: Some(topic.into()),
-        recent_finished: Some(finished),
-        recent_failed: Some(failed),
-        last_error: None,
-        ..Default::default()
-    }
+fn attempts(finished: u64, failed: u64) -> TaskFindings {
+    let recent = Outcomes { finished, failed, skipped: 0 };
+    TaskFindings { trend: TaskTrend { recent, ..TaskTrend::default() }, ..TaskFindings::default() }
+}
+
+fn task(topic: &str) -> TTaskStatus {
+    TTaskStatus { topic: Some(topic.into()), last_error: None, workload: None, ..Default::default() }
+}
+
+fn of_tasks(mut status: TSubscriptionStatus, tasks: &[(&str, TaskFindings)]) -> Vec<TProblem> {
+    status.tasks = Some(tasks.iter().map(|(topic, _)| task(topic)).collect());
+    let tasks = tasks.iter().map(|(topic, found)| (Vec::from(*topic), *found)).collect();
+    decide_with(status, &Findings { tasks, excuse: Some(Excuse::OrdinaryRetries), ..Findings::default() })
+}
+
+fn has_warning(task: TaskFindings) -> bool {
+    of_tasks(status("s", "retrying", 5), &[("mail", task)]).iter().any(|problem| Severity::of(problem) != Severity::Notice)
+}
+
+/// It has finished nothing for 90 s.
+fn full_worker(name: &str, task: &str) -> TWorkerStatus {
+    TWorkerStatus { name: Some(name.to_owned()), tasks: Some(vec![task.into()]), full_ms: Some(90_000), ..Default::default() }
+}
+
+fn with_workers(ready: i64, workers: Vec<TWorkerStatus>) -> TSubscriptionStatus {
+    let workload = TWorkload { ready: Some(ready), ready_seconds: Some(90.0.into()), ..Default::default() };
+    TSubscriptionStatus { workload: Some(workload), workers: Some(workers), ..status("s", "active", 5) }
 }
 
 #[test]
@@ -71,7 +98,7 @@ fn brokers_report_one_problem_with_the_whole_backlog_and_the_latest_error() {
     for problem in &mut problems {
         sentence::hide(problem);
     }
-    assert_eq!(texts(&problems), ["retrying, 7 messages wait; last error 2: 500", "blocked keys: (hidden), (hidden)"]);
+    assert_eq!(texts(&problems), ["retrying, 7 messages wait; last error 2: 500", "blocked keys: 2 (hidden)"]);
 }
 
 #[test]
@@ -116,28 +143,64 @@ fn no_part_of_a_key_in_an_older_warning_survives_hiding() {
 
 #[test]
 fn a_failing_task_is_named_instead_of_its_workers() {
-    let with_tasks = |state, tasks| TSubscriptionStatus {
-        tasks: Some(tasks),
-        problems: Some(vec![Kind::EndpointFailing.problem("unhealthy")]),
-        ..status("s", state, 5)
-    };
-    let tasks = vec![task("good", 500, 0), task("flaky", 500, 2), task("deployed", 970, 30)];
-    let problems = decide(with_tasks("retrying", tasks.clone()));
-    assert_eq!(texts(&problems), ["task deployed has failed in 3% of its recent attempts", "retrying, 5 messages wait"]);
-    assert_eq!(kinds(with_tasks("active", tasks)), [Kind::EndpointFailing]);
-    assert!(kinds(with_tasks("retrying", vec![task("a", 5, 5), task("b", 5, 5)])).contains(&Kind::EndpointFailing));
+    let status =
+        TSubscriptionStatus { problems: Some(vec![Kind::EndpointFailing.problem("unhealthy")]), ..status("s", "retrying", 5) };
+    let problems = of_tasks(status.clone(), &[("flaky", attempts(500, 2)), ("deployed", attempts(70, 30))]);
+    assert_eq!(texts(&problems), ["task deployed has failed in 30% of its recent attempts", "retrying, 5 messages wait"]);
+    assert!(texts(&of_tasks(status, &[("a", attempts(5, 5)), ("b", attempts(5, 5))])).contains(&"unhealthy"));
 }
 
 #[test]
-fn workers_are_full_only_if_all_of_them_are_and_jobs_are_ready() {
-    let with_workers = |ready, full_ms: [Option<i64>; 2]| TSubscriptionStatus {
-        workload: Some(TWorkload { ready: Some(ready), ready_seconds: Some(90.0.into()), ..Default::default() }),
-        workers: Some(full_ms.map(|full_ms| TWorkerStatus { full_ms, ..Default::default() }).to_vec()),
-        ..status("s", "active", 5)
+fn a_task_fails_only_with_a_real_share_of_failures() {
+    for (finished, failed, is_failing) in [(0, 2, false), (5, 1, false), (970, 30, false), (0, 3, true), (880, 120, true)] {
+        assert_eq!(has_warning(attempts(finished, failed)), is_failing, "{failed} failed and {finished} finished");
+    }
+}
+
+#[test]
+fn a_busy_task_is_judged_by_its_latest_attempts() {
+    let mut repaired = attempts(100, 900);
+    repaired.trend.latest.finished = 100;
+    assert!(!has_warning(repaired));
+    let mut deployed = attempts(5000, 300);
+    deployed.trend.latest = attempts(1000, 300).trend.recent;
+    assert!(has_warning(deployed));
+}
+
+#[test]
+fn a_task_that_is_held_needs_no_figures() {
+    let problems = of_tasks(status("s", "retrying", 5), &[("mail", TaskFindings { is_held: true, ..attempts(0, 0) })]);
+    assert!(texts(&problems)[0].starts_with("task mail keeps failing; its jobs are held during this outage"));
+}
+
+#[test]
+fn a_task_hangs_if_overdue_jobs_take_half_of_its_slots() {
+    let overdue = |jobs, slots| {
+        let mut trend = TaskTrend { overdue: jobs, ..TaskTrend::default() };
+        trend.run_times.note(100, Duration::from_secs(1));
+        TaskFindings { trend, slots, ..TaskFindings::default() }
     };
-    assert_eq!(kinds(with_workers(3, [Some(60_000), Some(99_000)])), [Kind::WorkersFull]);
-    assert_eq!(kinds(with_workers(3, [None, Some(99_000)])), [Kind::Lagging]);
-    assert_eq!(kinds(with_workers(0, [Some(60_000), Some(99_000)])), []);
+    assert!(has_warning(overdue(12, 16)) && has_warning(overdue(2, 2)));
+    assert!(!has_warning(overdue(7, 16)) && !has_warning(overdue(1, 1)));
+    assert!(!has_warning(TaskFindings { has_timeout: true, ..overdue(16, 16) }));
+}
+
+#[test]
+fn a_customers_failure_is_a_notice_unless_it_is_on_our_side() {
+    let mut findings = Findings { excuse: Some(Excuse::Customer), ..Findings::default() };
+    let worst = |state, findings: &Findings| Severity::of(&decide_with(status("s", state, 5), findings)[0]);
+    assert_eq!(worst("failing", &findings), Severity::Notice);
+    assert_eq!(worst("broken", &findings), Severity::Critical);
+    findings.unsent_events = Some("the queue is missing".to_owned());
+    assert_eq!(worst("failing", &findings), Severity::Warning);
+}
+
+#[test]
+fn workers_are_full_only_if_all_of_them_hang_and_jobs_are_ready() {
+    let [hung, busy] = ["hung", "busy"].map(|name| full_worker(name, "mail"));
+    assert_eq!(kinds(with_workers(3, vec![hung.clone()])), [Kind::WorkersFull]);
+    assert_eq!(kinds(with_workers(3, vec![hung.clone(), busy])), [Kind::Lagging]);
+    assert_eq!(kinds(with_workers(0, vec![hung])), []);
 }
 
 #[test]
@@ -155,29 +218,10 @@ fn offline_partitions_are_grouped_by_broker() {
 }
 
 #[test]
-fn an_idle_pool_does_not_hide_a_full_one() {
-    let worker = |task: &str, full_ms| TWorkerStatus { tasks: Some(vec![task.into()]), full_ms, ..Default::default() };
-    let problems = decide(TSubscriptionStatus {
-        workload: Some(TWorkload { ready: Some(5), ready_seconds: Some(90.0.into()), ..Default::default() }),
-        workers: Some(vec![worker("mail", None), worker("export", Some(90_000))]),
-        ..status("s", "active", 5)
-    });
+fn other_slots_do_not_hide_that_a_task_hangs_in_its_own() {
+    let export = TWorkerStatus { own_slots: Some(true), ..full_worker("hung", "export") };
+    let problems = decide(with_workers(5, vec![full_worker("busy", "mail"), export]));
     assert!(texts(&problems)[0].starts_with("every worker for task export is full"));
-}
-
-#[test]
-fn full_slots_are_no_problem_if_they_are_a_tasks_own() {
-    let worker = |task: &str, full_ms| TWorkerStatus { tasks: Some(vec![task.into()]), full_ms, ..Default::default() };
-    let export = TWorkerStatus { own_slots: Some(true), ..worker("export", Some(90_000)) };
-    let with_workers = |workers| TSubscriptionStatus {
-        workload: Some(TWorkload { ready: Some(5), ready_seconds: Some(90.0.into()), ..Default::default() }),
-        workers: Some(workers),
-        ..status("s", "active", 5)
-    };
-    assert_eq!(kinds(with_workers(vec![export.clone()])), [Kind::Lagging]);
-    assert_eq!(kinds(with_workers(vec![export.clone(), worker("mail", None)])), [Kind::Lagging]);
-    let problems = decide(with_workers(vec![export, worker("mail", Some(90_000))]));
-    assert!(texts(&problems)[0].starts_with("every worker for task mail is full"));
 }
 
 #[test]
@@ -190,8 +234,9 @@ fn no_worker_is_needed_while_every_job_waits() {
 #[test]
 fn a_task_is_named_once_wherever_its_letters_are() {
     let report = |letters| {
-        let task = TTaskStatus { dead: Some(3), dead_letters: Some(letters), ..task("mail", 0, 3) };
-        decide(TSubscriptionStatus { tasks: Some(vec![task]), ..status("s", "active", 0) })
+        let task = TTaskStatus { dead: Some(3), dead_letters: Some(letters), ..task("mail") };
+        let findings = Findings { tasks: [("mail".into(), attempts(0, 3))].into(), ..Findings::default() };
+        decide_with(TSubscriptionStatus { tasks: Some(vec![task]), ..status("s", "active", 0) }, &findings)
     };
     assert_eq!(report(0)[0].severity.as_deref(), Some("notice"));
     let mut problems = [report(0), report(6)].concat();

@@ -25,8 +25,13 @@ fn a_subscriber_that_is_a_minute_behind_is_lagging() {
 }
 
 #[test]
-fn workers_that_finish_nothing_for_a_minute_are_full() {
-    assert_reported("workers_full", "warning", ("ordering", "key"), Duration::from_secs(3000));
+fn a_long_job_only_makes_others_late() {
+    assert_reported("lagging", "notice", ("ordering", "key"), Duration::from_secs(3000));
+}
+
+#[test]
+fn workers_whose_cancelled_jobs_go_on_are_full() {
+    assert_reported("workers_full", "warning", ("max-run-time", "55s"), Duration::from_secs(3000));
 }
 
 /// Gives three jobs to a worker with one slot, and checks that the status, the metrics, the log and the manual agree on the problem.
@@ -36,7 +41,7 @@ fn assert_reported(kind: &str, severity: &str, option: (&str, &str), job_time: D
     let logs = simulate(seeds(1), async || {
         let (cluster, brokers) = Cluster::start().await;
         brokers.iter().for_each(Broker::log_problems);
-        cluster.create("q", 1, &[option]).await;
+        cluster.create("q", 1, &[("ordering", "key"), option]).await;
         let history = SharedHistory::default();
         let consumer = Consumer { queue: "q", history: history.clone(), handler: Arc::new(move |_| (job_time, None)) };
         let _worker = Worker::start(&consumer, 1, &cluster, &Host::new(10));

@@ -19,6 +19,8 @@ pub struct Digest {
     pub problems: usize,
     pub worst_problem: Option<(Severity, Kind)>,
     pub is_unhealthy: bool,
+    /// It has the problem `behind`.
+    pub is_very_late: bool,
     pub failed_calls: u64,
 }
 

@@ -14,10 +14,11 @@ use hqueue_protocol::text::{escaped, trim};
 
 use super::endpoint::Endpoint;
 use super::health::State;
-use super::report::{LOSS_SHOWN_MS, Reporter};
+use super::report::{Attempt, LOSS_SHOWN_MS, Reporter};
 use super::worker::{RecordDamage, Summary};
 use crate::problem::sentence::{and_more, with_error};
 use crate::problem::subscriber::LISTED_TASKS;
+use crate::problem::trend::MIN_SETBACKS;
 use crate::problem::{Kind, Severity};
 use crate::time::Moment;
 
@@ -96,7 +97,12 @@ pub fn of_topics(topics: &[Vec<u8>], reporter: &Reporter) -> Option<TProblem> {
 }
 
 /// One line per kind of problem, about the first partition that has it.
-pub fn of_partitions(reporter: &Reporter, options: &SubscriptionConfig, partitions: &[(i16, Summary)]) -> Vec<TProblem> {
+pub fn of_partitions(
+    reporter: &Reporter,
+    options: &SubscriptionConfig,
+    partitions: &[(i16, Summary)],
+    has_held_tasks: bool,
+) -> Vec<TProblem> {
     let max_span = options.max_span;
     let Reporter { queue, name, .. } = reporter;
     let line = |matches: &dyn Fn(&Summary, &Obstacle) -> bool, problem: &str| {
@@ -112,8 +118,9 @@ pub fn of_partitions(reporter: &Reporter, options: &SubscriptionConfig, partitio
     let can_skip = |obstacle: &Obstacle| obstacle.state != MessageState::DeadLettering;
     let of_task = if reporter.tasks.is_enabled() { " of its task" } else { "" };
     let lines = [
+        // The problem of a task that is held says so itself.
         line(
-            &|_, obstacle| can_skip(obstacle) && obstacle.uncounted >= UNCOUNTED_FAILURES,
+            &|_, obstacle| !has_held_tasks && can_skip(obstacle) && obstacle.uncounted >= UNCOUNTED_FAILURES,
             &format!("whose failures do not count as attempts until the endpoint accepts another message{of_task}"),
         ),
         line(
@@ -121,42 +128,47 @@ pub fn of_partitions(reporter: &Reporter, options: &SubscriptionConfig, partitio
             &format!("and its span of {max_span} messages is full (--max-span)"),
         ),
         if options.give_up_after() == GiveUpAfter::Never { of_outlasting(reporter, partitions) } else { None },
-        of_failed_jobs(reporter, partitions),
         of_records(partitions),
         of_expired(partitions),
     ];
-    lines.into_iter().flatten().chain(of_unknown_tasks(partitions)).chain(of_damage(reporter, partitions)).collect()
+    let of_tasks = of_unknown_tasks(partitions).chain(of_failed_jobs(reporter, partitions));
+    lines.into_iter().flatten().chain(of_tasks).chain(of_damage(reporter, partitions)).collect()
 }
 
-/// The task with the most jobs that wait after a failure. Unlike the figures by task, the attempts outlast a restart and a long backoff.
-fn of_failed_jobs(reporter: &Reporter, partitions: &[(i16, Summary)]) -> Option<TProblem> {
+/// The tasks with jobs that wait after a failure. Unlike the figures by task, the attempts outlast a restart and a long backoff.
+fn of_failed_jobs(reporter: &Reporter, partitions: &[(i16, Summary)]) -> Vec<TProblem> {
     if !reporter.tasks.is_enabled() {
-        return None;
+        return Vec::new();
     }
-    let mut jobs = BTreeSet::new();
+    let mut failures = BTreeMap::new();
     for (partition, summary) in partitions {
         let failed = summary.obstacles.iter().filter(|job| job.attempts + job.uncounted > 0 && !job.is_deferred);
-        jobs.extend(failed.map(|job| (*partition, job.id)));
+        failures.extend(failed.map(|job| ((*partition, job.id), u64::from(job.attempts + job.uncounted))));
     }
-    if jobs.is_empty() {
-        return None;
+    if failures.is_empty() {
+        return Vec::new();
     }
     let mut by_topic = BTreeMap::<_, Vec<_>>::new();
-    for attempt in reporter.calls.last_failures(&jobs).into_values() {
-        if let Some(topic) = attempt.topic.clone() {
-            by_topic.entry(topic).or_default().push(attempt);
-        }
+    for (job, attempt) in reporter.calls.last_failures(&failures.keys().copied().collect()) {
+        let is_repeated = failures.get(&job).is_some_and(|count| *count >= MIN_SETBACKS);
+        by_topic.entry(attempt.topic.clone()).or_default().push((is_repeated, attempt));
     }
-    let (topic, attempts) = by_topic.into_iter().max_by_key(|(_, attempts)| attempts.len())?;
-    let latest = attempts.into_iter().max_by_key(|attempt| attempt.ended_ms)?;
-    let summary = format!("task {} has jobs that wait after a failure", escaped(topic.as_bytes()));
-    let problem = TProblem {
-        topic: Some(topic.into()),
-        partition: Some(latest.partition),
-        message_i_d: Some(MessageId::from(latest.first).to_string()),
-        ..Kind::TaskFailing.problem(summary)
+    let problem = |attempts: Vec<(bool, Attempt)>| {
+        let (is_repeated, latest) = attempts.into_iter().max_by_key(|(is_repeated, attempt)| (*is_repeated, attempt.ended_ms))?;
+        let topic = latest.topic?;
+        let summary = format!("task {} has jobs that wait after a failure", escaped(topic.as_bytes()));
+        let mut problem = TProblem {
+            topic: Some(topic.into()),
+            partition: Some(latest.partition),
+            message_i_d: Some(MessageId::from(latest.first).to_string()),
+            ..Kind::TaskFailing.problem(summary)
+        };
+        if !is_repeated {
+            Severity::Notice.assign(&mut problem);
+        }
+        Some(with_error(problem, latest.error.as_deref(), Some(Moment(latest.ended_ms).to_string())))
     };
-    Some(with_error(problem, latest.error.as_deref(), Some(Moment(latest.ended_ms).to_string())))
+    by_topic.into_values().filter_map(problem).collect()
 }
 
 fn of_unknown_tasks(partitions: &[(i16, Summary)]) -> impl Iterator<Item = TProblem> {

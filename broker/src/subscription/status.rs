@@ -54,13 +54,17 @@ impl SubscriptionState {
     }
 }
 
-/// What the reconciler and the watchdog have found. It does not affect delivery.
+/// What the reconciler, the watchdog and the other brokers have found. It does not affect delivery.
 #[derive(Debug, Default)]
 pub(super) struct Conditions {
     /// Invalid znodes, by path.
     faults: Mutex<BTreeMap<String, String>>,
     problems: Mutex<Vec<TProblem>>,
     is_near_expiry: AtomicBool,
+    /// It is a customer's endpoint that fails on another broker.
+    pub(super) is_failing_elsewhere: AtomicBool,
+    /// The workers that run a job of another broker.
+    pub(super) busy_elsewhere: Mutex<BTreeSet<String>>,
 }
 
 /// A view of a subscription. The answers about its partitions come from one snapshot, so they agree.
@@ -75,11 +79,11 @@ pub struct Status<'a> {
 }
 
 impl Status<'_> {
-    fn workers(&self) -> Vec<Arc<SubscriptionWorker>> {
+    pub(super) fn workers(&self) -> Vec<Arc<SubscriptionWorker>> {
         self.workers.read().values().cloned().collect()
     }
 
-    fn group(&self) -> &EndpointGroup {
+    pub(super) fn group(&self) -> &EndpointGroup {
         &self.context.dispatcher.context.group
     }
 
@@ -111,7 +115,6 @@ impl Status<'_> {
             (Kind::Settings, reporter.pull_notice.get()),
             (Kind::Storage, reporter.record_notice.get()),
             (Kind::TaskExpired, reporter.expiry_notice.get()),
-            (Kind::Stuck, reporter.trouble.warning()),
         ] {
             all.extend(notice.map(|text| kind.problem(text)));
         }
@@ -124,7 +127,7 @@ impl Status<'_> {
             all.extend(endpoints.iter().filter_map(|endpoint| problems::of_hanging(endpoint)));
         }
         all.extend(problems::of_topics(self.context.filter().exact_topics(), reporter));
-        all.extend(problems::of_partitions(reporter, &options, partitions));
+        all.extend(problems::of_partitions(reporter, &options, partitions, !self.held_tasks().is_empty()));
         all
     }
 
@@ -133,7 +136,7 @@ impl Status<'_> {
         unserved.map(|(partition, _)| *partition)
     }
 
-    fn summaries(&self) -> &[(i16, Summary)] {
+    pub(super) fn summaries(&self) -> &[(i16, Summary)] {
         self.snapshot
             .get_or_init(|| self.workers().iter().map(|worker| (worker.partition(), worker.summary(self.lists_keys))).collect())
     }

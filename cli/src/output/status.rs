@@ -82,7 +82,9 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribe
                 let is_in_trouble = |status: &&TSubscriptionStatus| {
                     let name = String::from_utf8_lossy(status.name.as_deref().unwrap_or_default());
                     let has_letters = report.dead_letters.get(&q.name).is_some_and(|counts| counts.contains_key(&*name));
-                    has_letters || !status.problems.iter().flatten().all(is_notice)
+                    let notifies = status.options.as_ref().is_some_and(|options| options.contains_key("notify"));
+                    let is_customer = notifies && status.tasks.is_none();
+                    (has_letters && !is_customer) || !status.problems.iter().flatten().all(is_notice)
                 };
                 let dead_lettered: i64 = all.iter().filter_map(|status| status.dead_lettered).sum();
                 (all.iter().filter(is_in_trouble).count().to_string(), dead_lettered.to_string())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use hqueue::{SubscriptionReport, WorkerReport};
+use hqueue::{SubscriptionReport, TaskReport, TaskWorkload, WorkerReport};
 use hqueue_protocol::text::sanitized;
 
 use super::table::Table;
@@ -25,12 +25,33 @@ pub(super) fn write(out: &mut impl Write, subscriptions: &[SubscriptionReport]) 
 }
 
 fn write_tasks(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<()> {
-    let mut table =
-        Table::new(&["TASK", ">FINISHED", ">FAILED", ">FAILED IN 5 MIN", ">DEAD", ">DEAD LETTERS", ">RUN TIME", "LAST ERROR"]);
-    for task in report.tasks.iter().take(MAX_TASKS) {
+    let mut table = Table::new(&[
+        "TASK",
+        ">READY",
+        ">RUNNING",
+        ">WAITING",
+        ">READY FOR",
+        ">FINISHED",
+        ">SKIPPED",
+        ">FAILED",
+        ">FAILED IN 5 MIN",
+        ">DEAD",
+        ">DEAD LETTERS",
+        ">RUN TIME",
+        "LAST ERROR",
+    ]);
+    let mut tasks: Vec<_> = report.tasks.iter().collect();
+    tasks.sort_by_key(|task| is_quiet(task));
+    for task in tasks.into_iter().take(MAX_TASKS) {
+        let figure = |show: fn(TaskWorkload) -> String| task.workload.map_or_else(|| "-".to_owned(), show);
         table.row(vec![
             task.topic.as_ref().map_or_else(|| "(others)".to_owned(), |topic| escaped(topic).into_owned()),
+            figure(|jobs| jobs.ready.to_string()),
+            figure(|jobs| jobs.running.to_string()),
+            figure(|jobs| jobs.waiting.to_string()),
+            figure(|jobs| format!("{:.1} s", jobs.ready_for.as_secs_f64())),
             task.finished.to_string(),
+            task.skipped.to_string(),
             task.failed.to_string(),
             task.recent_failed.to_string(),
             task.dead.to_string(),
@@ -45,6 +66,12 @@ fn write_tasks(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<
         writeln!(out, "and {} more, which --format json lists", report.tasks.len() - MAX_TASKS)?;
     }
     Ok(())
+}
+
+/// These tasks are the first to be left out.
+fn is_quiet(task: &TaskReport) -> bool {
+    let unfinished = task.workload.map_or(0, |jobs| jobs.ready + jobs.running + jobs.waiting);
+    [unfinished, task.recent_failed, task.dead_letters, task.skipped] == [0; 4]
 }
 
 fn write_workers(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<()> {

@@ -19,7 +19,7 @@ use super::queue::Queue;
 use super::shared::{failed, fenced};
 use super::sweep::Sweep;
 use super::waiting::WaitingRows;
-use super::{count, read, save, takeover, write};
+use super::{count, read, save, size_limit, takeover, write};
 
 #[derive(Debug)]
 pub(super) struct PostgresBackend {
@@ -85,6 +85,10 @@ impl Backend for PostgresBackend {
 
     async fn statistics(&self, view: &View) -> Result<PartitionStatistics, StoreError> {
         count::statistics(self.pages(view)).await
+    }
+
+    fn used_bytes(&self, owned: &Owned) -> Option<u64> {
+        Some(size_limit::used_bytes(owned))
     }
 
     fn delay_table(&self, owned: &Arc<Owned>) -> Option<Arc<dyn DelayTable>> {

@@ -19,7 +19,7 @@ const EVICTION_FRACTION: u64 = 64;
 const FIRST_PAGE: i64 = 64;
 const LARGEST_PAGE: i64 = 4096;
 
-fn used_bytes(owned: &Owned) -> u64 {
+pub(super) fn used_bytes(owned: &Owned) -> u64 {
     each_owned(owned, |_, held| Some(held.state.live_bytes())).into_iter().sum()
 }
 

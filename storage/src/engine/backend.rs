@@ -104,6 +104,12 @@ pub trait Backend: Debug + Send + Sync + 'static {
         None
     }
 
+    /// See [`QueueStore::used_bytes`](crate::store::QueueStore::used_bytes).
+    #[doc(hidden)]
+    fn used_bytes(&self, _partitions: &Partitions<Self::State>) -> Option<u64> {
+        None
+    }
+
     /// Reports a change of the queue's settings.
     fn reconfigured(&self, _spec: &QueueSpec) {}
 }

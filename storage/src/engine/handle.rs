@@ -109,6 +109,10 @@ impl<B: Backend> QueueStore for Handle<B> {
         self.0.partitions.limit.set_share(partitions, self.0.spec().partitions());
     }
 
+    fn used_bytes(&self) -> Option<u64> {
+        self.0.backend.used_bytes(&self.0.partitions)
+    }
+
     fn reconfigure(&self, spec: QueueSpec, former: Option<FormerTtl>) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
             let partitions = &self.0.partitions;

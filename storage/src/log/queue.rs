@@ -313,6 +313,10 @@ impl QueueStore for QueueHandle {
         self.log().committer.set_share(partitions);
     }
 
+    fn used_bytes(&self) -> Option<u64> {
+        Some(self.log().state.live_bytes())
+    }
+
     fn set_compressed(&self, is_compressed: bool) {
         self.log().state.spec.is_compressed.store(is_compressed, Relaxed);
     }

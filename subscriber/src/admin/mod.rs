@@ -36,7 +36,7 @@ pub use self::jobs::{InterruptTarget, Interrupted};
 pub use self::report::{BlockedPartition, ClusterReport, KeyReport, PartitionReport, QueueReport, SubscriptionReport};
 pub use self::spec::{CreateOptions, QueueSpec, SubscriberSpec, WhenFull};
 pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};
-pub use self::task_report::{TaskReport, WorkerReport};
+pub use self::task_report::{TaskReport, TaskWorkload, WorkerReport};
 pub use self::waiting::{EndedWaits, SkippedMessages};
 pub use self::workload::Workload;
 use crate::error::{Error, ErrorCode};

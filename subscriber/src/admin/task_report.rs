@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hqueue_protocol::generated::{TTaskStatus, TWorkerStatus};
+use hqueue_protocol::generated::{TTaskStatus, TWorkerStatus, TWorkload};
 use hqueue_protocol::id::MessageId;
+
+use super::workload::Workload;
 
 /// The figures of one task. The counters start at zero when a broker starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +19,10 @@ pub struct TaskReport {
     pub failed: i64,
     /// Jobs that became dead letters.
     pub dead: i64,
+    /// Jobs that the task's `expires` or `missed` has skipped.
+    pub skipped: i64,
+    /// `None` from a broker before 0.1.5.
+    pub workload: Option<TaskWorkload>,
     /// The time that all attempts ran.
     pub run_time: Duration,
     /// In the last five minutes.
@@ -30,6 +36,17 @@ pub struct TaskReport {
     pub last_error_time: Option<String>,
     /// The partition and id of the job that had the last error.
     pub last_failed_job: Option<(i16, MessageId)>,
+}
+
+/// The unfinished jobs of one task, divided like those of a [`Workload`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TaskWorkload {
+    pub ready: i64,
+    pub running: i64,
+    pub waiting: i64,
+    /// How long the oldest ready job has been due.
+    pub ready_for: Duration,
 }
 
 /// A consumer that is attached with a number of slots.
@@ -58,6 +75,8 @@ impl TaskReport {
             finished: task.finished.unwrap_or_default(),
             failed: task.failed.unwrap_or_default(),
             dead: task.dead.unwrap_or_default(),
+            skipped: task.skipped.unwrap_or_default(),
+            workload: task.workload.map(TaskWorkload::read),
             run_time: Duration::from_micros(task.run_micros.unwrap_or_default().unsigned_abs()),
             recent_finished: task.recent_finished.unwrap_or_default(),
             recent_failed: task.recent_failed.unwrap_or_default(),
@@ -66,6 +85,13 @@ impl TaskReport {
             last_error_time: task.last_error_time,
             last_failed_job: task.last_error_partition.zip(task.last_error_i_d.and_then(|id| id.parse().ok())),
         }
+    }
+}
+
+impl TaskWorkload {
+    fn read(workload: TWorkload) -> Self {
+        let Workload { ready, running, waiting, ready_seconds } = Workload::read(workload);
+        Self { ready, running, waiting, ready_for: Duration::try_from_secs_f64(ready_seconds).unwrap_or_default() }
     }
 }
 

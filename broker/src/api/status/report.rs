@@ -22,11 +22,12 @@ use crate::api::context::Context;
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{Queue, Unavailable};
 use crate::cluster::Feature;
-use crate::peer::calls::{Outline, Overview, PartialStatus, ReadOutlines, Shown};
+use crate::peer::calls::{Outline, Overview, PartialStatus, ReadOutlines, ReadTrends, Shown};
 use crate::peer::{Access, JsonArgs, Route, ask_all};
 use crate::problem::status::{finish_cluster, finish_queue, shorten_cluster};
 use crate::problem::{Kind, older, released};
 use crate::refusal::Refusal;
+use crate::subscription::Trend;
 use crate::wire::{to_i32, to_i64};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -139,6 +140,10 @@ impl Status {
         Ok(outline::of_queue(&queue, &StoreProbe::new(&*self.broker.store)).await)
     }
 
+    pub async fn trends_local(&self, _: RequestContext, _: ReadTrends) -> Result<Vec<((String, String), Trend)>, Refusal> {
+        Ok(problems::trends::local(&self.broker).await)
+    }
+
     /// The status of a queue that lists only these subscribers.
     pub async fn partial(
         &self,
@@ -241,6 +246,9 @@ impl Status {
                 found.extend(self.read_problems(&queue, &probe).await);
                 found.extend(problems::queue::known(&self.broker, &queue));
                 found.extend(letters);
+                if subscriber.is_none() {
+                    found.extend(problems::customers::problems(&self.broker, std::slice::from_ref(&queue)));
+                }
                 found.extend(self.uncounted_letters(&queue));
                 queue.record().0.state
             }

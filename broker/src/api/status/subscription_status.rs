@@ -10,11 +10,12 @@ use hqueue_protocol::generated::{TBlockedPartition, TCheckpoint, TSubscriptionSt
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
+use super::workload::seconds_since;
 use super::{keys, tasks, workers};
 use crate::catalog::Queue;
 use crate::problem;
 use crate::refusal::Refusal;
-use crate::subscription::{Behind, Status, Subscription, SubscriptionWorker, Workload, count_due, forecast, lag};
+use crate::subscription::{Behind, Status, Subscription, SubscriptionWorker, Workload, forecast, lag, prepare_workload};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -86,7 +87,7 @@ pub fn with_lag(queue: &Queue, subscription: &Subscription, lag: &Lag) -> TSubsc
         blocked_partitions: Some(blocked.collect()),
         ..to_wire(subscription, &status, lag)
     };
-    problem::subscriber::decide(&mut wire, queue.name.as_str(), queue.disabled.load(Ordering::Relaxed));
+    problem::subscriber::decide(&mut wire, queue.name.as_str(), &status.findings());
     wire
 }
 
@@ -135,7 +136,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         partitions: Some(record.partitions),
         paused_topics: Some(record.options.paused_topics().map(<[u8]>::to_vec).collect()),
         workload: Some(lag.workload()),
-        tasks: tasks::of_subscription(subscription),
+        tasks: tasks::of_subscription(subscription, lag.is_whole.then_some(&lag.workload)),
         workers: workers::of_subscription(subscription),
     }
 }
@@ -195,7 +196,7 @@ async fn partition_lag(
     if committed.last <= Some(checkpoint.id) {
         return Ok(Lag { exact: true, is_whole: true, ..Lag::default() });
     }
-    count_due(worker, count_until).await;
+    prepare_workload(worker, count_until).await;
     if worker.awaits_survey() {
         let known = lag::known_backlog(worker);
         let workload = Workload::of(worker, known.count.messages, known.oldest, 0).await;
@@ -275,9 +276,4 @@ pub fn or_default_if_unowned<T: Default>(found: Result<T, StoreError>) -> Result
         Err(StoreError::NotHeld { .. }) => Ok(T::default()),
         other => other,
     }
-}
-
-fn seconds_since(moment: Moment) -> f64 {
-    let milliseconds = Moment::now().0.saturating_sub(moment.0).max(0);
-    Duration::from_millis(milliseconds.unsigned_abs()).as_secs_f64()
 }

@@ -4,7 +4,7 @@ use prometheus_client::registry::Registry;
 
 use super::deadline::Deadline;
 use super::series::{Count, Level, SubscriptionLabels};
-use crate::catalog::Queue;
+use crate::catalog::{Queue, QueueRegistry};
 use crate::wire::to_i64;
 
 #[derive(Default)]
@@ -25,12 +25,17 @@ impl DeadLetterMetrics {
     }
 
     /// Does nothing unless `queue` is a local dead-letter queue.
-    pub(super) async fn record(&self, queue: &Queue, deadline: Deadline) {
+    pub(super) async fn record(&self, queue: &Queue, queues: &QueueRegistry, deadline: Deadline) {
         let (Some(index), Some(source), true) = (&queue.letters, queue.name.dead_letter_of(), queue.owns(0)) else { return };
         // On an error the counts are slightly stale, and the watchdog logs it.
         let _ = deadline.run(index.forget_expired(&queue.store)).await;
         let ttl_seconds = queue.record().0.ttl_seconds;
+        let subscribed = queues.get(source.as_str().as_bytes());
         for summary in index.summaries() {
+            // Letters outlast a subscriber that was deleted.
+            if subscribed.as_ref().is_some_and(|queue| queue.subscription(&summary.subscriber).is_err()) {
+                continue;
+            }
             let labels = SubscriptionLabels::new(source.as_str(), &summary.subscriber);
             self.stored.get_or_create(&labels).set(to_i64(summary.stored));
             self.expired.get_or_create(&labels).inc_by(summary.expired);

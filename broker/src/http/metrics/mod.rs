@@ -107,7 +107,7 @@ impl MetricsSource {
             // Boxed when it starts, so that thousands of waiting queues take little memory.
             reads.push(async move {
                 Box::pin(subscriptions.record(&queue, listed, deadline)).await;
-                Box::pin(dead_letters.record(&queue, deadline)).await;
+                Box::pin(dead_letters.record(&queue, &self.broker.registry, deadline)).await;
                 problems.record(deadline.run(Box::pin(queue_problems::read(&self.broker, &queue))).await.unwrap_or_default());
             });
         }

@@ -45,7 +45,7 @@ pub(super) fn notify_metrics(registry: &mut Registry, broker: &Context) {
     let notifies = Level::default();
     for subscription in broker.registry.queues().iter().flat_map(|queue| queue.subscriptions()) {
         let reporter = subscription.reporter();
-        if reporter.trouble.observed().is_some() {
+        if reporter.trouble.is_enabled() {
             notifies.get_or_create(&SubscriptionLabels::new(&reporter.queue, &reporter.name)).set(1);
         }
     }

@@ -12,15 +12,27 @@ pub(super) type Count<L> = Family<L, Counter>;
 pub(super) type Level<L> = Family<L, Gauge<i64, AtomicI64>>;
 pub(super) type Seconds<L> = Family<L, Gauge<f64, AtomicU64>>;
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct SubscriptionLabels {
     queue: String,
     subscriber: String,
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub(super) struct TaskLabels {
+    queue: String,
+    subscriber: String,
+    topic: String,
+}
+
 impl SubscriptionLabels {
     pub(super) fn new(queue: &str, subscriber: &str) -> Self {
         Self { queue: queue.to_owned(), subscriber: subscriber.to_owned() }
+    }
+
+    /// `None` stands for the tasks that have no series of their own.
+    pub(super) fn of_task(&self, topic: Option<&[u8]>) -> TaskLabels {
+        TaskLabels { queue: self.queue.clone(), subscriber: self.subscriber.clone(), topic: label(topic.unwrap_or_default()) }
     }
 }
 

@@ -1,23 +1,16 @@
 //! Metrics of the subscribers that run tasks. The memory for figures by task bounds the number of series.
 
-use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::registry::Registry;
 
-use super::series::{Count, Level, SubscriptionLabels, label};
+use super::series::{Count, Level, SubscriptionLabels, TaskLabels};
 use crate::subscription::Subscription;
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct TaskLabels {
-    queue: String,
-    subscriber: String,
-    topic: String,
-}
 
 #[derive(Default)]
 pub(super) struct TaskMetrics {
     finished: Count<TaskLabels>,
     failed: Count<TaskLabels>,
     dead: Count<TaskLabels>,
+    skipped: Count<TaskLabels>,
     run_time: Count<TaskLabels>,
     slots: Level<SubscriptionLabels>,
     used_slots: Level<SubscriptionLabels>,
@@ -29,6 +22,7 @@ impl TaskMetrics {
         registry.register("task_finished_jobs", "Jobs that succeeded", metrics.finished.clone());
         registry.register("task_failed_attempts", "Attempts that failed or timed out", metrics.failed.clone());
         registry.register("task_dead_jobs", "Jobs that became dead letters", metrics.dead.clone());
+        registry.register("task_skipped_jobs", "Jobs that their task's policy has skipped", metrics.skipped.clone());
         registry.register("task_run_microseconds", "The time that all attempts ran", metrics.run_time.clone());
         registry.register("worker_slots", "The slots of the attached workers", metrics.slots.clone());
         registry.register("worker_used_slots", "The slots that this broker knows to be in use", metrics.used_slots.clone());
@@ -40,12 +34,13 @@ impl TaskMetrics {
         if !reporter.tasks.is_enabled() {
             return;
         }
+        let labels = SubscriptionLabels::new(&reporter.queue, &reporter.name);
         for row in reporter.tasks.rows() {
-            let topic = label(row.name().unwrap_or_default());
-            let labels = TaskLabels { queue: reporter.queue.clone(), subscriber: reporter.name.clone(), topic };
+            let labels = labels.of_task(row.name());
             self.finished.get_or_create(&labels).inc_by(row.counts.finished);
             self.failed.get_or_create(&labels).inc_by(row.counts.failed);
             self.dead.get_or_create(&labels).inc_by(row.counts.dead);
+            self.skipped.get_or_create(&labels).inc_by(row.counts.skipped);
             self.run_time.get_or_create(&labels).inc_by(row.counts.run_micros);
         }
         let mut all = 0;
@@ -56,7 +51,6 @@ impl TaskMetrics {
                 used += i64::from(link.occupancy(slots).0);
             }
         }
-        let labels = SubscriptionLabels::new(&reporter.queue, &reporter.name);
         self.slots.get_or_create(&labels).set(all);
         self.used_slots.get_or_create(&labels).set(used);
     }

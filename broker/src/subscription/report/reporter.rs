@@ -86,6 +86,11 @@ impl Reporter {
         }
     }
 
+    /// Whether it is taken for a customer's endpoint, whose failures are not the operator's to repair.
+    pub fn is_customer(&self) -> bool {
+        self.trouble.is_enabled() && !self.tasks.is_enabled()
+    }
+
     pub fn log_missing(&self, partition: i16, after: MessageId, expired: u64, damaged: u64) {
         let queue = &self.queue;
         let subscriber = &self.name;

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::call::short;
 use super::task_table::{TaskError, TaskRow, TaskTable};
 use crate::memory::{Budget, Tenant};
+use crate::problem::trend::TaskTrend;
 use crate::subscription::outcome::Outcome;
 use crate::time::Moment;
 
@@ -31,13 +32,18 @@ impl CallTally {
         Self { topics, finished: 0, micros: 0, age: Duration::ZERO }
     }
 
+    /// The topics of the next jobs, each with the length of its run.
+    pub fn next_topics(&self, jobs: u32) -> impl Iterator<Item = (TopicId, u32)> {
+        self.topics.within(self.finished..self.finished + jobs)
+    }
+
     fn uncounted_micros(&self) -> u64 {
         u64::try_from(self.age.as_micros()).unwrap_or(u64::MAX).saturating_sub(self.micros)
     }
 
     /// The task of the next `count` messages, if they have the same.
     fn sole_task(&self, count: u32) -> Option<TopicId> {
-        let (topic, run) = self.topics.within(self.finished..self.finished + count).next()?;
+        let (topic, run) = self.next_topics(count).next()?;
         (run == count).then_some(topic)
     }
 }
@@ -96,8 +102,9 @@ impl TaskFigures {
     pub fn count_finished(&self, tally: &mut CallTally, jobs: u32, has_next_started: bool) {
         let Some(mut table) = self.table() else { return };
         let each = tally.uncounted_micros() / (u64::from(jobs) + u64::from(has_next_started)).max(1);
-        for (topic, count) in tally.topics.within(tally.finished..tally.finished + jobs) {
-            let counts = &mut table.row(topic).counts;
+        for (topic, count) in tally.next_topics(jobs) {
+            let TaskRow { counts, run_times, .. } = table.row(topic);
+            run_times.note(count.into(), Duration::from_micros(each));
             counts.finished += u64::from(count);
             counts.run_micros += each * u64::from(count);
         }
@@ -121,6 +128,19 @@ impl TaskFigures {
             let text = short(outcome.error().unwrap_or_default());
             row.counts.failed += 1;
             row.last_error = Some(Arc::new(TaskError { text, at: Moment::now(), partition, id }));
+        }
+    }
+
+    /// Replaces the figures of the other brokers, which are listed by the hashes of the tasks' names.
+    pub fn learn(&self, elsewhere: &BTreeMap<u64, TaskTrend>) {
+        if let Some(mut table) = self.table() {
+            table.learn(elsewhere);
+        }
+    }
+
+    pub fn count_skipped(&self, topic: TopicId, jobs: u64) {
+        if let Some(mut table) = self.table() {
+            table.row(topic).counts.skipped += jobs;
         }
     }
 

@@ -13,6 +13,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use crate::memory::{Reservation, cost};
+use crate::problem::trend::{Outcomes, RunTimes, TaskTrend};
 use crate::time::Moment;
 
 /// Large applications have several hundred tasks.
@@ -28,6 +29,7 @@ pub struct TaskCounts {
     pub finished: u64,
     pub failed: u64,
     pub dead: u64,
+    pub skipped: u64,
     pub run_micros: u64,
 }
 
@@ -45,6 +47,9 @@ pub struct TaskRow {
     pub topic: Option<Arc<Topic>>,
     pub counts: TaskCounts,
     pub last_error: Option<Arc<TaskError>>,
+    pub(super) run_times: RunTimes,
+    /// The sum of what the other brokers last reported.
+    pub elsewhere: TaskTrend,
     /// The counts at the start of each recent minute, the latest first.
     earlier: [TaskCounts; RECENT_MINUTES],
     is_declared: bool,
@@ -62,7 +67,21 @@ impl TaskRow {
         (self.counts.finished - oldest.finished, self.counts.failed - oldest.failed)
     }
 
+    /// This broker's part, without its overdue jobs.
+    pub fn trend(&self) -> TaskTrend {
+        let since = |start: &TaskCounts| Outcomes {
+            finished: self.counts.finished - start.finished,
+            failed: self.counts.failed - start.failed,
+            skipped: self.counts.skipped - start.skipped,
+        };
+        let [_, previous, .., oldest] = &self.earlier;
+        TaskTrend { recent: since(oldest), latest: since(previous), run_times: self.run_times, overdue: 0 }
+    }
+
     fn end_minute(&mut self) {
+        if self.trend().latest.finished > 0 || self.elsewhere.latest.finished > 0 {
+            self.run_times.fade();
+        }
         let is_idle = !self.is_declared && self.earlier.first() == Some(&self.counts);
         self.idle_minutes = if is_idle { self.idle_minutes.saturating_add(1) } else { 0 };
         self.earlier.rotate_right(1);
@@ -141,6 +160,13 @@ impl TaskTable {
 
     pub(super) fn row(&mut self, topic: TopicId) -> &mut TaskRow {
         self.rows.get_mut(&topic).unwrap_or(&mut self.rest)
+    }
+
+    pub(super) fn learn(&mut self, elsewhere: &BTreeMap<u64, TaskTrend>) {
+        for (id, row) in &mut self.rows {
+            row.elsewhere = elsewhere.get(&id.0).copied().unwrap_or_default();
+            row.run_times.include(row.elsewhere.run_times);
+        }
     }
 
     pub(super) fn rows(&self) -> Vec<TaskRow> {

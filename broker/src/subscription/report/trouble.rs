@@ -99,6 +99,16 @@ impl Trouble {
         self.0.lock().as_ref().map(|state| state.seen.clone())
     }
 
+    pub fn is_enabled(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
+    /// Whether it has an outage, or has failed here since it last accepted a message.
+    pub fn is_failing(&self, has_backlog: bool) -> bool {
+        let Some(state) = &*self.0.lock() else { return false };
+        state.seen.stored.outage.is_some() || state.seen.streak.as_ref().is_some_and(|streak| streak.is_confirmed || has_backlog)
+    }
+
     pub fn on_call_failed(&self, error: &str) {
         self.extend_streak(error, true);
     }

@@ -223,6 +223,22 @@ impl Link {
         if is_full { (slots, Some(state.turnover.elapsed())) } else { (own, None) }
     }
 
+    /// Whether this broker waits for the result of a job.
+    pub fn has_jobs(&self) -> bool {
+        let state = self.state.lock();
+        state.results.awaited_beside(state.last_check) > 0
+    }
+
+    /// Whether a job was cancelled, and the worker has finished none since.
+    pub fn has_cancelled_job(&self) -> bool {
+        self.state.lock().turnover.has_cancelled
+    }
+
+    /// Takes that over from another broker, so that it outlasts a rolling restart.
+    pub fn note_cancelled_elsewhere(&self) {
+        self.state.lock().turnover.has_cancelled = true;
+    }
+
     pub fn push(self: &Arc<Self>, push: Push) -> PushHandle {
         let mut state = self.state.lock();
         state.last_id += 1;

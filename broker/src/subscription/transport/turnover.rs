@@ -17,6 +17,8 @@ pub(super) struct Turnover {
     /// The cancelled jobs that no push has replaced. Their threads may still hang, so such a push is no sign of a free slot.
     cancelled: u32,
     cancelled_at: Option<Instant>,
+    /// Some broker has cancelled a job, and none has succeeded here since. A push does not end this, because it may be declined.
+    pub(super) has_cancelled: bool,
 }
 
 impl Turnover {
@@ -37,6 +39,7 @@ impl Turnover {
     pub(super) fn on_cancel(&mut self) {
         self.cancelled = self.cancelled.saturating_add(1);
         self.cancelled_at = Some(Instant::now());
+        self.has_cancelled = true;
     }
 
     /// Slots that are lowered without a push to decline, as when a worker is suspended, were free until now.
@@ -49,6 +52,9 @@ impl Turnover {
 
     /// A worker needs no slot to answer a health check, or to decline a push.
     pub(super) fn on_result(&mut self, result: &PushResult) {
+        if result.consumed > 0 {
+            self.has_cancelled = false;
+        }
         let has_failed = matches!(TPushFailure(result.failure), TPushFailure::FAILED | TPushFailure::REJECTED);
         if result.consumed > 0 || (has_failed && result.kept.is_none()) {
             self.note();

@@ -7,11 +7,11 @@ use std::time::Duration;
 use hqueue_protocol::generated::TProblem;
 use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, sanitized};
 
-use super::{broker, known, queue};
+use super::{broker, known, queue, trends};
 use crate::api::context::Context;
 use crate::api::status::digests::{examine, is_large};
 use crate::api::status::probe::StoreProbe;
-use crate::problem::{Severity, list, released, sentence};
+use crate::problem::{Kind, Severity, list, released, sentence};
 
 /// A problem is logged once two surveys in a row have found it. That leaves out a handover, a single retry and a consumer's restart.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -50,13 +50,24 @@ impl Subject {
 
 /// Runs forever.
 pub async fn log_problems(context: Arc<Context>) {
+    // A broker that does not answer must not delay the surveys.
+    let exchange = async {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            trends::refresh(&context).await;
+        }
+    };
+    tokio::join!(log_surveys(&context), exchange);
+}
+
+async fn log_surveys(context: &Context) {
     let mut known = Known::default();
     for round in 1_usize.. {
         tokio::time::sleep(INTERVAL).await;
         if round % SURVEYS_PER_INSPECTION == 0 {
-            broker::inspect(&context).await;
+            broker::inspect(context).await;
         }
-        let (lasting, ended) = known.update(survey(&context, round).await);
+        let (lasting, ended) = known.update(survey(context, round).await);
         for problem in lasting {
             log_start(problem);
         }
@@ -71,9 +82,11 @@ fn log_start(mut problem: TProblem) {
     sentence::hide(&mut problem);
     let text = sanitized(&sentence::headline(&problem), MAX_ERROR_BYTES);
     let Subject { kind, cause, queue, subscriber, topic, endpoint } = Subject::of(&problem);
-    if cause.is_some() {
+    let is_notice = Severity::of(&problem) == Severity::Notice;
+    let is_excused = is_notice && problem.subscriber.is_some() && Kind::of(&problem).usual_severity() != Severity::Notice;
+    if cause.is_some() && !is_excused {
         tracing::warn!(queue, subscriber, cause, kind, event = "messages_held_back", "messages are held back: {text}");
-    } else if Severity::of(&problem) == Severity::Notice {
+    } else if is_notice {
         tracing::info!(queue, subscriber, kind, topic, "notice: {text}");
     } else {
         tracing::warn!(queue, subscriber, kind, topic, endpoint, event = "problem", "a problem persists: {text}");
@@ -100,9 +113,9 @@ async fn survey(context: &Context, round: usize) -> Vec<TProblem> {
     all
 }
 
-/// What the previous survey found, and whether it has been logged.
+/// What the previous survey found, and the worst severity with which it has been logged.
 #[derive(Default)]
-struct Known(BTreeMap<Subject, bool>);
+struct Known(BTreeMap<Subject, Option<Severity>>);
 
 impl Known {
     /// Returns the problems to log now, and the logged ones that have ended.
@@ -111,16 +124,17 @@ impl Known {
         let mut lasting = Vec::new();
         for problem in found {
             let subject = Subject::of(&problem);
-            let is_logged = match previous.remove(&subject) {
-                Some(false) if lasting.len() < MAX_LINES => {
+            let severity = Severity::of(&problem);
+            let logged = match previous.remove(&subject) {
+                Some(logged) if logged.is_none_or(|logged| severity < logged) && lasting.len() < MAX_LINES => {
                     lasting.push(problem);
-                    true
+                    Some(severity)
                 }
-                was_logged => was_logged == Some(true),
+                logged => logged.flatten(),
             };
-            self.0.entry(subject).or_insert(is_logged);
+            self.0.entry(subject).or_insert(logged);
         }
-        (lasting, previous.into_iter().filter_map(|(subject, is_logged)| is_logged.then_some(subject)).collect())
+        (lasting, previous.into_iter().filter_map(|(subject, logged)| logged.map(|_| subject)).collect())
     }
 }
 
@@ -132,7 +146,7 @@ mod tests {
     fn logged<const N: usize>(surveys: [usize; N]) -> [(usize, usize); N] {
         let mut known = Known::default();
         surveys.map(|count| {
-            let found = (0..count).map(|n| crate::problem::Kind::Offline.of_queue(&n.to_string(), ""));
+            let found = (0..count).map(|n| Kind::Offline.of_queue(&n.to_string(), ""));
             let (lasting, ended) = known.update(found.collect());
             (lasting.len(), ended.len())
         })
@@ -141,6 +155,18 @@ mod tests {
     #[test]
     fn only_a_lasting_problem_is_logged_and_only_once() {
         assert_eq!(logged([1, 0, 1, 1, 1, 0, 0]), [(0, 0), (0, 0), (0, 0), (1, 0), (0, 0), (0, 1), (0, 0)]);
+    }
+
+    #[test]
+    fn a_notice_is_logged_again_when_it_becomes_a_warning() {
+        let mut known = Known::default();
+        let lines =
+            [Severity::Notice, Severity::Notice, Severity::Warning, Severity::Notice, Severity::Warning].map(|severity| {
+                let mut problem = Kind::Retrying.problem("");
+                severity.assign(&mut problem);
+                known.update(vec![problem]).0.len()
+            });
+        assert_eq!(lines, [0, 1, 1, 0, 0]);
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! Finds the problems of this broker and its queues. Those of a subscriber come with its status.
 
 pub(super) mod broker;
+pub(super) mod customers;
 mod full_queue;
 mod log;
+mod nearly_full;
 mod no_subscriber;
 pub mod queue;
+pub(super) mod trends;
 
 use hqueue_protocol::generated::TProblem;
 
@@ -18,6 +21,11 @@ use crate::wire::to_i32;
 /// What the metrics and the log can show without reading the store, or asking another broker.
 pub fn known(context: &Context) -> Vec<TProblem> {
     let mut all = reported(context);
+    // Dead letters outlast their subscriber, and then only a status lists them.
+    all.retain(|problem| match (&problem.queue, &problem.subscriber) {
+        (Some(queue), Some(name)) => context.registry.get(queue.as_bytes()).is_some_and(|open| open.subscription(name).is_ok()),
+        _ => true,
+    });
     for status in members(context) {
         all.extend(rules::of_broker(&status));
     }
@@ -39,6 +47,7 @@ pub fn known(context: &Context) -> Vec<TProblem> {
 pub(super) fn reported(context: &Context) -> Vec<TProblem> {
     let mut all = broker::of_all_queues(context);
     all.extend(broker::of_installation(context));
+    all.extend(customers::problems(context, &context.registry.queues()));
     for closed in context.registry.unavailable() {
         all.push(queue::of_unavailable(context, &closed));
     }

@@ -6,7 +6,7 @@ use hqueue_json::rfc3339;
 use hqueue_protocol::generated::TProblem;
 use hqueue_protocol::text::escaped;
 
-use super::{full_queue, no_subscriber};
+use super::{full_queue, nearly_full, no_subscriber};
 use crate::api::context::Context;
 use crate::api::status::summary::letter_summaries;
 use crate::catalog::{Queue, Unavailable};
@@ -17,6 +17,8 @@ use crate::wire::to_i64;
 
 /// A burst of delayed messages that are due together is released well within this time.
 const MAX_OVERDUE_MS: i64 = 60_000;
+/// Enough time for somebody to redrive them.
+const LETTER_EXPIRY_NOTICE_MS: i64 = 3_600_000;
 
 pub fn of_unavailable(context: &Context, Unavailable { name, reason, .. }: &Unavailable) -> TProblem {
     Kind::Unavailable.of_queue(name, format!("queue {name} is offline on broker {}: {reason}", context.identity.name))
@@ -55,6 +57,7 @@ pub async fn read(context: &Context, queue: &Queue) -> Vec<TProblem> {
     let broker = &context.identity.name;
     let mut all = Vec::new();
     all.extend(full_queue::problem(queue, broker).await);
+    all.extend(nearly_full::problem(queue, broker).await);
     all.extend(no_subscriber::problem(queue).await);
     if let Placement::Pinned(_) = context.router.placement() {
         all.extend(of_stranded(queue, broker).await);
@@ -69,14 +72,24 @@ pub fn of_letters(context: &Context, queue: &Queue, subscriber: Option<&str>) ->
         if subscriber.is_some_and(|name| name != letters.subscriber) {
             continue;
         }
+        // The letters of a customer, or of a subscriber that was deleted, need no action.
+        let needs_action = queue.subscription(&letters.subscriber).is_ok_and(|found| !found.reporter().is_customer());
         let mut details = String::new();
         if let Some(oldest) = letters.oldest {
             let expiry = oldest.timestamp.saturating_add(queue.record().0.ttl_seconds.saturating_mul(1000));
             details += &format!("; the oldest since {} (expires {})", rfc3339(oldest.timestamp), rfc3339(expiry));
+            if needs_action && expiry.saturating_sub(Moment::now().0) < LETTER_EXPIRY_NOTICE_MS {
+                let problem =
+                    Kind::LettersExpiring.of_queue(queue.name.as_str(), "its oldest dead letter expires within an hour");
+                all.push(TProblem { subscriber: Some(letters.subscriber.clone()), ..problem });
+            }
         }
         let mut problem = rules::of_letters(queue.name.as_str(), &letters.subscriber, to_i64(letters.stored), &details);
         if let Some((count, topic)) = task_with_most_letters(queue, &letters.subscriber) {
             problem.detail = Some(format!(", {count} of them from task {}", escaped(&topic)));
+        }
+        if !needs_action {
+            Severity::Notice.assign(&mut problem);
         }
         all.push(problem);
     }
@@ -101,7 +114,7 @@ fn of_delayed(queue: &Queue, broker: &str) -> Option<TProblem> {
     let mut problem = Kind::Delayed.of_queue(name, text);
     // A disabled queue releases nothing, on purpose.
     if queue.disabled.load(Relaxed) {
-        problem.severity = Some(Severity::Notice.name().to_owned());
+        Severity::Notice.assign(&mut problem);
     }
     Some(problem)
 }
