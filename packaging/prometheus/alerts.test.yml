@@ -3,7 +3,7 @@ rule_files: [alerts.yml]
 tests:
   - interval: 1m
     input_series:
-      - series: hqueue_subscription_state{instance="b",queue="q",subscriber="healthy",state="active"}
+      - series: hqueue_problem{instance="b",kind="retrying",severity="notice",queue="q",subscriber="healthy"}
         values: 1x60
       - series: up{instance="b",job="hqueue"}
         values: 1x30 0x30
@@ -19,27 +19,28 @@ tests:
         values: 0x30 1x30
       - series: hqueue_messages_lost{instance="b",queue="q"}
         values: 0x30 1x30
-      - series: hqueue_held_back{instance="b",cause="waiting",queue="q",subscriber="s"}
+      - series: hqueue_problem{instance="b",kind="waiting",severity="warning",queue="q",subscriber="absent"}
         values: _x20 1x40
       - series: hqueue_puts_refused_total{instance="b",queue="q"}
         values: 0x24 1x5 2+1x30
-      - series: hqueue_subscription_state{instance="b",queue="q",subscriber="s",state="blocked"}
+      - series: hqueue_problem{instance="b",kind="blocked",severity="critical",queue="q",subscriber="blocked"}
         values: _x30 1x30
-      - series: hqueue_problem{instance="b",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
-        values: _x25 1x35
-      - series: hqueue_problem{instance="b",kind="no_subscriber",severity="warning",queue="jobs"}
-        values: _x25 1x35
-      # A job that is deferred for an hour.
-      - series: hqueue_lag_seconds{instance="b",queue="q",subscriber="healthy"}
-        values: 0+60x60
-      - series: hqueue_ready_age_seconds{instance="b",queue="q",subscriber="s"}
-        values: 60x30 1000x30
-      - series: hqueue_expired_unread_messages_total{instance="b",queue="q",subscriber="s"}
-        values: 5x35 6x25
-      - series: hqueue_dead_lettered_messages_total{instance="b",queue="q",subscriber="s"}
-        values: 5x35 6x25
-      - series: hqueue_dead_letter_expiry_timestamp_seconds{instance="b",queue="q",subscriber="s"}
-        values: 5700x60
+      - series: hqueue_problem{instance="b",kind="task_failing",severity="warning",queue="q",subscriber="tasks",topic="mail"}
+        values: _x30 1x30
+      - series: hqueue_problem{instance="b",kind="no_subscriber",severity="warning",queue="q"}
+        values: _x30 1x30
+      - series: hqueue_problem{instance="b",kind="behind",severity="notice",queue="q",subscriber="slow"}
+        values: _x30 1x30
+      - series: hqueue_problem{instance="b",kind="task_expired",severity="warning",queue="q",subscriber="codes"}
+        values: _x30 1x30
+      - series: hqueue_problem{instance="b",kind="nearly_full",severity="notice",queue="q"}
+        values: _x30 1x30
+      - series: hqueue_problem{instance="b",kind="expired",severity="critical",queue="q",subscriber="s"}
+        values: _x35 1x25
+      - series: hqueue_problem{instance="b",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+        values: _x35 1x25
+      - series: hqueue_problem{instance="b",kind="letters_expiring",severity="notice",queue="q",subscriber="s"}
+        values: _x35 1x25
       - series: hqueue_log_lines_dropped_total{instance="b"}
         values: 5x35 6x25
       - series: hqueue_delayed_overdue_seconds{instance="b",queue="q"}
@@ -82,6 +83,8 @@ tests:
           - {labels: '{alertname="HQueueSubscriberLagging"}', value: 1}
           - {labels: '{alertname="HQueueTaskFailing"}', value: 1}
           - {labels: '{alertname="HQueueJobsNotRunning"}', value: 1}
+          - {labels: '{alertname="HQueueJobsExpiring"}', value: 1}
+          - {labels: '{alertname="HQueueQueueNearlyFull"}', value: 1}
           - {labels: '{alertname="HQueueMessagesExpiredUnread"}', value: 1}
           - {labels: '{alertname="HQueueMessagesDeadLettered"}', value: 1}
           - {labels: '{alertname="HQueueDeadLettersExpiring"}', value: 1}
@@ -95,34 +98,22 @@ tests:
           - {labels: '{alertname="HQueueCertificateExpiring"}', value: 1}
           - {labels: '{alertname="HQueueSecurityReloadFailed"}', value: 1}
           - {labels: '{alertname="HQueueAuthenticationFailing"}', value: 1}
-  # One customer of five is down from the start, and a second one after 30 minutes.
+  # One customer is down from the start, and many are after 30 minutes.
   - interval: 1m
     input_series:
       - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="a"}
         values: 1x60
-      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="b"}
+      - series: hqueue_problem{instance="b",kind="failing",severity="notice",queue="q",subscriber="a"}
         values: 1x60
-      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="c"}
+      - series: hqueue_problem{instance="b",kind="retrying",severity="notice",queue="q",subscriber="a"}
         values: 1x60
-      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="d"}
+      - series: hqueue_problem{instance="b",kind="behind",severity="notice",queue="q",subscriber="a"}
         values: 1x60
-      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="e"}
+      - series: hqueue_problem{instance="b",kind="expired",severity="notice",queue="q",subscriber="a"}
         values: 1x60
-      - series: hqueue_subscription_state{instance="b",queue="q",subscriber="a",state="failing"}
+      - series: hqueue_problem{instance="b",kind="dead_letters",severity="notice",queue="q",subscriber="a"}
         values: 1x60
-      - series: hqueue_held_back{instance="b",queue="q",subscriber="a",cause="retrying"}
-        values: 1x60
-      - series: hqueue_ready_age_seconds{instance="b",queue="q",subscriber="a"}
-        values: 0+60x60
-      - series: hqueue_expired_unread_messages_total{instance="b",queue="q",subscriber="a"}
-        values: 0+1x60
-      - series: hqueue_dead_lettered_messages_total{instance="b",queue="q",subscriber="a"}
-        values: 0+1x60
-      - series: hqueue_dead_letter_expiry_timestamp_seconds{instance="b",queue="q",subscriber="a"}
-        values: 3600x60
-      - series: hqueue_problem{instance="b",queue="q",subscriber="a",kind="failing",severity="critical"}
-        values: 1x60
-      - series: hqueue_problem{instance="b",queue="q",subscriber="b",kind="retrying",severity="warning"}
+      - series: hqueue_problem{instance="b",kind="endpoints_failing",severity="warning",queue="q"}
         values: _x30 1x30
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -148,6 +139,29 @@ tests:
       - alertname: HQueueMessagesHeldBack
         eval_time: 16m
         exp_alerts:
-          - exp_labels: {instance: b, queue: q, subscriber: tasks, topic: mail, cause: task_paused, severity: warning}
+          - exp_labels: {queue: q, subscriber: tasks, topic: mail, cause: task_paused, severity: warning}
             exp_annotations:
-              summary: Broker b holds back messages (task_paused) of queue q for subscriber tasks, topic mail
+              summary: Messages are held back (task_paused) in queue q for subscriber tasks, topic mail
+  # The workers of one subscriber are gone, and the only task of another fails. Neither alert is followed by those of its effects.
+  - interval: 1m
+    input_series:
+      - series: hqueue_problem{instance="b",kind="waiting",severity="warning",queue="q",subscriber="tasks"}
+        values: 1x40
+      - series: hqueue_problem{instance="b",kind="behind",severity="notice",queue="q",subscriber="tasks"}
+        values: _x15 1x25
+      - series: hqueue_problem{instance="b",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
+        values: 1x40
+      - series: hqueue_problem{instance="b",kind="keys_failing",severity="warning",queue="q",subscriber="s"}
+        values: 1x40
+      - series: hqueue_problem{instance="b",kind="failing",severity="critical",queue="q",subscriber="s"}
+        values: _x10 1x30
+      - series: hqueue_problem{instance="b",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+        values: _x10 1x30
+      - series: hqueue_problem{instance="b",kind="task_expired",severity="warning",queue="q",subscriber="s"}
+        values: _x10 1x30
+    promql_expr_test:
+      - expr: count by (alertname) (last_over_time(ALERTS{alertstate="firing"}[40m]))
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HQueueJobsNotRunning"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing"}', value: 1}

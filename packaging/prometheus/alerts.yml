@@ -1,6 +1,4 @@
-# Alert rules for brokers that are scraped as the job "hqueue".
-# Keep the threshold of HQueueSubscriberLagging well below the shortest queue TTL.
-# Subscribers with --notify are usually customers' endpoints. Their failures count only towards HQueueEndpointsFailing.
+# Alert rules for brokers that are scraped as the job "hqueue". They need Prometheus 2.42 or newer.
 groups:
   - name: hqueue
     rules:
@@ -50,79 +48,6 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Queue {{ $labels.queue }} keeps rejecting puts
-      - alert: HQueueSubscriptionStuck
-        expr: >-
-          hqueue_subscription_state{state="broken"} == 1
-          or (hqueue_subscription_state{state=~"failing|blocked"} == 1 unless on (queue, subscriber) hqueue_subscriber_notifies)
-        for: 5m
-        labels: {severity: critical}
-        annotations:
-          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is {{ $labels.state }}
-      # The causes that are left out have rules of their own.
-      - alert: HQueueMessagesHeldBack
-        expr: >-
-          hqueue_held_back{cause!~"offline|puts_rejected|delayed|failing|blocked|broken|keys_waiting"} == 1
-          unless on (queue, subscriber) hqueue_subscriber_notifies
-          or label_replace(max without (kind, severity) (hqueue_problem{kind="task_paused"} == 1), "cause", "task_paused", "", "")
-          unless on (queue, subscriber) hqueue_subscriber_notifies
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: >-
-            Broker {{ $labels.instance }} holds back messages ({{ $labels.cause }}){{ with $labels.queue }} of queue {{ . }}{{ end }}
-            {{- with $labels.subscriber }} for subscriber {{ . }}{{ end }}{{ with $labels.topic }}, topic {{ . }}{{ end }}
-      - alert: HQueueSubscriberLagging
-        expr: hqueue_ready_age_seconds > 900 unless on (queue, subscriber) hqueue_subscriber_notifies
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is over 15 minutes behind
-      - alert: HQueueTaskFailing
-        expr: max by (queue, subscriber, topic) (hqueue_problem{kind="task_failing"})
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: Task {{ $labels.topic }} of queue {{ $labels.queue }} keeps failing
-      - alert: HQueueJobsNotRunning
-        expr: max by (kind, queue, subscriber, topic) (hqueue_problem{kind=~"no_subscriber|task_unknown|workers_full"})
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: No worker takes the jobs of queue {{ $labels.queue }}{{ with $labels.topic }} for task {{ . }}{{ end }} ({{ $labels.kind }})
-      # Some customers are always down. If a fifth of them are, the cause is probably on your side.
-      - alert: HQueueEndpointsFailing
-        expr: >-
-          count(max by (queue, subscriber) (hqueue_subscriber_notifies)
-            and on (queue, subscriber) (hqueue_problem{severity!="notice", kind!="dead_letters"} or hqueue_ready_age_seconds > 900))
-          > count(max by (queue, subscriber) (hqueue_subscriber_notifies)) / 5
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} subscribers with --notify have problems"
-      # increase() misses what a counter already holds when its series appears or its broker has restarted.
-      - alert: HQueueMessagesExpiredUnread
-        expr: >-
-          (increase(hqueue_expired_unread_messages_total[10m]) > 0
-          or (hqueue_expired_unread_messages_total > 0 unless hqueue_expired_unread_messages_total offset 10m)
-          or (hqueue_expired_unread_messages_total > 0 and on (instance) time() - hqueue_start_timestamp_seconds < 600))
-          unless on (queue, subscriber) hqueue_subscriber_notifies
-        labels: {severity: critical}
-        annotations:
-          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} lost messages to expiry
-      - alert: HQueueMessagesDeadLettered
-        expr: >-
-          (increase(hqueue_dead_lettered_messages_total[10m]) > 0
-          or (hqueue_dead_lettered_messages_total > 0 unless hqueue_dead_lettered_messages_total offset 10m)
-          or (hqueue_dead_lettered_messages_total > 0 and on (instance) time() - hqueue_start_timestamp_seconds < 600))
-          unless on (queue, subscriber) hqueue_subscriber_notifies
-        labels: {severity: warning}
-        annotations:
-          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has new dead letters
-      - alert: HQueueDeadLettersExpiring
-        expr: hqueue_dead_letter_expiry_timestamp_seconds - time() < 3600 unless on (queue, subscriber) hqueue_subscriber_notifies
-        labels: {severity: warning}
-        annotations:
-          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters that expire within an hour
       - alert: HQueueLogLinesDropped
         expr: increase(hqueue_log_lines_dropped_total[10m]) > 0
         labels: {severity: warning}
@@ -180,3 +105,112 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Broker {{ $labels.instance }} keeps receiving invalid credentials
+  # The brokers decide what is a problem, and these rules present that.
+  # - They drop `instance` and keep firing for a while, so that an alert lasts while partitions move and brokers restart.
+  # - A cause comes before its effects, whose rules look it up in ALERTS and stay quiet.
+  - name: hqueue-problems
+    interval: 15s
+    rules:
+      - alert: HQueueTaskFailing
+        expr: max by (queue, subscriber, topic) (hqueue_problem{kind="task_failing", severity!="notice"})
+        for: 90s
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Task {{ $labels.topic }} of queue {{ $labels.queue }} keeps failing
+      - alert: HQueueJobsNotRunning
+        expr: >-
+          max by (kind, queue, subscriber, topic) (
+            hqueue_problem{kind=~"no_subscriber|task_unknown|task_hung|workers_full"} or hqueue_problem{kind="waiting", subscriber="tasks"})
+        for: 2m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Jobs of queue {{ $labels.queue }}{{ with $labels.topic }} for task {{ . }}{{ end }} do not run ({{ $labels.kind }})
+      - alert: HQueueSubscriptionStuck
+        expr: >-
+          max by (queue, subscriber, state) (label_replace(
+            hqueue_problem{kind=~"broken|blocked", severity!="notice"}
+            or (hqueue_problem{kind="failing", severity!="notice"} unless on (queue, subscriber) ALERTS{alertname="HQueueTaskFailing"}),
+            "state", "$1", "kind", "(.*)"))
+        for: 2m
+        keep_firing_for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is {{ $labels.state }}
+      - alert: HQueueMessagesHeldBack
+        expr: >-
+          max by (cause, queue, subscriber, topic) (label_replace(
+            ((hqueue_problem{kind=~"waiting|retrying", severity!="notice"}
+                or on (queue, subscriber) hqueue_problem{kind="keys_failing", severity!="notice"})
+              unless on (queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck)"})
+            or (hqueue_problem{kind=~"paused|task_paused|disabled"} unless on (queue, subscriber) hqueue_subscriber_notifies),
+            "cause", "$1", "kind", "(.*)"))
+          or hqueue_held_back{cause=~"held|memory"}
+        for: 15m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Messages are held back ({{ $labels.cause }}){{ with $labels.instance }} on broker {{ . }}{{ end }}
+            {{- with $labels.queue }} in queue {{ . }}{{ end }}
+            {{- with $labels.subscriber }} for subscriber {{ . }}{{ end }}{{ with $labels.topic }}, topic {{ . }}{{ end }}
+      - alert: HQueueSubscriberLagging
+        expr: >-
+          max by (queue, subscriber) (hqueue_problem{kind="behind"})
+          unless on (queue, subscriber) hqueue_subscriber_notifies
+          unless on (queue, subscriber) ALERTS{alertstate="firing", cause!="task_paused",
+            alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck|MessagesHeldBack)"}
+        for: 5m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is over 15 minutes behind
+      # One burst of skipped jobs, as after an outage, is a problem for at most 5 minutes. `task_expired` outlasts its cause by an hour.
+      - alert: HQueueJobsExpiring
+        expr: >-
+          max by (queue, subscriber) (
+            (hqueue_problem{kind="task_skipping"} unless on (queue, subscriber, topic) ALERTS{alertname="HQueueTaskFailing"})
+            or (hqueue_problem{kind="task_expired"}
+              unless on (queue, subscriber) last_over_time(ALERTS{alertname="HQueueTaskFailing", alertstate="firing"}[1h])))
+          unless on (queue, subscriber) ALERTS{alertname="HQueueJobsNotRunning"}
+        for: 6m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Jobs of queue {{ $labels.queue }} are skipped, because they are past their task's expiry
+      - alert: HQueueEndpointsFailing
+        expr: max(hqueue_problem{kind="endpoints_failing"})
+        for: 2m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Over a fifth of the subscribers with --notify are failing
+      - alert: HQueueMessagesExpiredUnread
+        expr: max by (queue, subscriber) (hqueue_problem{kind="expired", severity!="notice"})
+        keep_firing_for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} lost messages to expiry
+      - alert: HQueueMessagesDeadLettered
+        expr: >-
+          max by (queue, subscriber) (hqueue_problem{kind="dead_letters", severity!="notice"})
+          unless on (queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}
+        for: 1m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters
+      - alert: HQueueDeadLettersExpiring
+        expr: max by (queue, subscriber) (hqueue_problem{kind="letters_expiring"})
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters that expire within an hour
+      - alert: HQueueQueueNearlyFull
+        expr: max by (queue) (hqueue_problem{kind="nearly_full"})
+        for: 1m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Queue {{ $labels.queue }} has used 80% of its size limit, at which it rejects puts

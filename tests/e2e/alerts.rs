@@ -35,8 +35,7 @@ fn messages_expire_while_the_subscriber_or_the_broker_is_down() {
     broker.put("q", 0, &["lost too"]);
     broker.stop();
     broker.restart();
-    // The counter has the same value as before the restart.
-    assert_alerts(&lost, &scrape_with(&broker, &["expired_unread_messages_total"]), &["MessagesExpiredUnread"]);
+    assert_alerts(&before, &scrape_with(&broker, &["expired_unread_messages_total"]), &["MessagesExpiredUnread"]);
 }
 
 #[test]
@@ -89,7 +88,9 @@ fn a_task_has_no_worker_and_then_fails() {
     assert_alerts(&before, &scrape_with(&broker, &["problem"]), &["JobsNotRunning"]);
     let worker = tasks.worker().handle(&MAIL, |()| async { Err("no route".into()) }).unwrap();
     runtime.spawn(worker.run(std::future::pending::<()>()));
-    let is_named = |metrics: &Metrics| metrics.sum("hqueue_problem", &["topic=\"mail\"", "kind=\"task_failing\""]) > 0.0;
+    let is_named = |metrics: &Metrics| {
+        metrics.sum("hqueue_problem", &["topic=\"mail\"", "kind=\"task_failing\"", "severity=\"warning\""]) > 0.0
+    };
     assert_fires(&before, &wait_for("it is named", PATIENCE, || Some(broker.metrics()).filter(is_named)), "HQueueTaskFailing");
 }
 
@@ -188,6 +189,7 @@ fn every_rule_has_a_test() {
     let rules = fs::read_to_string(format!("{DIRECTORY}/alerts.yml")).unwrap();
     let tests = concat!(
         include_str!("alerts.rs"),
+        include_str!("../../broker/src/simulation/alerts/mod.rs"),
         include_str!("../hbase/half_alive.rs"),
         include_str!("../postgres/restores.rs"),
         include_str!("../postgres/outbox/alerts.rs")

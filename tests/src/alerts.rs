@@ -16,7 +16,7 @@ const MINUTES: u32 = 60;
 /// Counters that keep rising at the observed rate per minute, because clients keep trying.
 const RECURRING: [&str; 2] = ["hqueue_puts_refused_total", "hqueue_unauthenticated_requests_total"];
 /// Gauges that grow with time while nothing moves.
-const AGES: [&str; 3] = ["hqueue_ready_age_seconds", "hqueue_delayed_overdue_seconds", "hqueue_outbox_oldest_seconds"];
+const AGES: [&str; 2] = ["hqueue_delayed_overdue_seconds", "hqueue_outbox_oldest_seconds"];
 
 /// The samples of a series, one a minute.
 fn series(key: &str, before: &Metrics, after: &Metrics) -> Value {
@@ -27,8 +27,6 @@ fn series(key: &str, before: &Metrics, after: &Metrics) -> Value {
         let Some(value) = (if minute < FAULT_MINUTE { old } else { new }) else { return "stale".to_owned() };
         let elapsed = f64::from(minute.saturating_sub(FAULT_MINUTE));
         let change = match name {
-            // The first scrape is from a broker that has run for a day.
-            "hqueue_start_timestamp_seconds" if Some(value) == old => -now - 86_400.0,
             _ if name.ends_with("_timestamp_seconds") => f64::from(FAULT_MINUTE * 60) - now,
             _ if RECURRING.contains(&name) => elapsed * (value - old.unwrap_or(0.0)),
             _ if AGES.contains(&name) && value > 0.0 => elapsed * 60.0,

@@ -60,7 +60,8 @@ impl Baseline {
         });
         let has_changed = |metrics: &Metrics| (metrics.sum(metric, &[label]) - self.metrics.sum(metric, &[label])).abs() > 0.0;
         let metrics = wait_for(&format!("{name}: {} changes", part.metric), LIMIT, || Some(broker.metrics()).filter(has_changed));
-        if part.alert != "none" {
+        // The problem behind the lag rule takes 15 minutes, so `broker/src/simulation/alerts` provokes it.
+        if !matches!(part.alert, "none" | "HQueueSubscriberLagging") {
             assert_fires(&self.metrics, &metrics, part.alert);
         }
         wait(&format!("{name}: the log has {event} {cause}"), LIMIT, || {

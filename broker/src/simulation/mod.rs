@@ -4,6 +4,7 @@
 //! metadata servers and the database. `clients` record what they see in a `History`, which is checked against the stored messages.
 //! `CONTRIBUTING.md` explains how to run more seeds and how to replay one.
 
+mod alerts;
 mod balancing;
 mod clients;
 mod cluster;
