@@ -95,7 +95,7 @@ pub use transport::{
 };
 pub use trend::Trend;
 pub use worker::{
-    Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SeekPlan, Selected,
-    SkippedKey, SubscriptionWorker, TaskWorkload, Unfinished, Uninterrupted, Unreplayable,
-    Unskippable, Workload, expiry, forecast, lag, list_jobs, prepare_workload,
+    Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SeekPlan, Selected, SkippedKey,
+    SubscriptionWorker, TaskWorkload, Unfinished, Uninterrupted, Unreplayable, Unskippable, Workload, expiry, forecast, lag,
+    list_jobs, prepare_workload,
 };
