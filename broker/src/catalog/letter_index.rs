@@ -1,11 +1,10 @@
 //! The in-memory index of a dead-letter queue: which letters exist or were removed, and which messages readers must not see.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::TopicId;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::stored::StoredMessage;
@@ -14,9 +13,10 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock};
 use tokio::time::{Instant, timeout};
 
+use super::dense_map::{DenseMap, PackedId};
 use super::letter_format::{self, Key, Origin};
+use super::letter_list::Letters;
 use super::letter_removals::{DrainedScan, RemovedLetter, Tombstones};
-use super::letter_topics::LetterTopics;
 use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
 use crate::subscription::LetterCounts;
 
@@ -58,8 +58,8 @@ impl Drop for Claim<'_> {
 #[derive(Debug, Default)]
 struct State {
     subscribers: BTreeMap<Vec<u8>, Letters>,
-    /// Letters that have a tombstone.
-    removed: BTreeSet<MessageId>,
+    /// The tombstone of each letter that has one.
+    removed: DenseMap<PackedId, PackedId>,
     tombstones: Tombstones,
     /// Every letter up to this id has a tombstone, without being listed in `removed`.
     drained_at: Option<MessageId>,
@@ -67,15 +67,6 @@ struct State {
     start: Option<MessageId>,
     /// Earlier letters may be hidden by a wrong clock, and may reappear.
     may_be_partial: bool,
-}
-
-/// One subscriber's letters. Ids are those in the dead-letter queue.
-#[derive(Debug, Default)]
-struct Letters {
-    by_origin: HashMap<Origin, MessageId>,
-    by_id: BTreeMap<MessageId, (Origin, TopicId)>,
-    topics: LetterTopics,
-    expired: u64,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -98,8 +89,8 @@ impl LetterIndex {
             return self.index_drained(&**store, DRAINED_INDEXING_TIME).await.map(drop);
         }
         let (start, may_be_partial) = visible_start(store).await?;
-        let mut found: BTreeMap<Vec<u8>, (Vec<_>, LetterTopics)> = BTreeMap::new();
-        let mut removed = Vec::new();
+        let mut subscribers: BTreeMap<Vec<u8>, Letters> = BTreeMap::new();
+        let mut removed = DenseMap::default();
         let mut scanner = MessageScanner::new(Arc::clone(store), 0, TopicFilter::default(), MessageId::MIN, MessageId::MAX);
         loop {
             scanner.fill_cold(u32::MAX, READ_BYTES).await?;
@@ -109,28 +100,21 @@ impl LetterIndex {
             }
             for message in slices.iter().flat_map(|slice| slice.messages()).flatten() {
                 if let Some(letter) = letter_format::removed_by(&message) {
-                    removed.push((letter, message.id));
+                    removed.insert(PackedId::new(letter), PackedId::new(message.id));
                 } else if let Some(origin) = letter_format::origin(|name| message.header(name)) {
-                    let (letters, topics) = found.entry(message.topic.to_vec()).or_default();
-                    let topic = topics.add(message.header(letter_format::TOPIC).unwrap_or_default());
-                    letters.push((message.id, (origin, topic)));
+                    let topic = message.header(letter_format::TOPIC).unwrap_or_default();
+                    subscribers.entry(message.topic.to_vec()).or_default().add(origin, message.id, topic);
                 }
             }
         }
-        let removed = BTreeMap::from_iter(removed);
         let mut tombstones = Tombstones::default();
-        let subscribers = found.into_iter().map(|(subscriber, (mut letters, mut topics))| {
-            letters.retain(|&(letter, (origin, topic))| {
-                let Some(&tombstone) = removed.get(&letter) else { return true };
-                tombstones.add(origin, RemovedLetter { letter, tombstone });
-                topics.remove(topic);
+        for letters in subscribers.values_mut().filter(|_| removed.len() > 0) {
+            letters.retain(|letter, origin| {
+                let Some(tombstone) = removed.get(PackedId::new(letter)) else { return true };
+                tombstones.add(origin, RemovedLetter { letter, tombstone: tombstone.get() });
                 false
             });
-            let by_origin = letters.iter().map(|&(id, (origin, _))| (origin, id)).collect();
-            (subscriber, Letters { by_origin, by_id: letters.into_iter().collect(), topics, expired: 0 })
-        });
-        let subscribers = subscribers.collect();
-        let removed = removed.into_keys().collect();
+        }
         *self.state.lock() = State { subscribers, removed, tombstones, drained_at: None, start: Some(start), may_be_partial };
         *drained_scan = None;
         Ok(())
@@ -185,49 +169,50 @@ impl LetterIndex {
     }
 
     pub fn id_of(&self, key: &Key) -> Option<MessageId> {
-        self.state.lock().subscribers.get(&key.subscriber)?.by_origin.get(&(key.partition, key.id)).copied()
+        self.state.lock().subscribers.get(&key.subscriber)?.id_of((key.partition, key.id))
     }
 
     /// Whether removing these letters would leave none.
     pub fn has_only(&self, keys: &[Key]) -> bool {
         let ids: BTreeSet<MessageId> = keys.iter().filter_map(|key| self.id_of(key)).collect();
         let state = self.state.lock();
-        !state.may_be_partial && state.subscribers.values().map(|letters| letters.by_id.len()).sum::<usize>() == ids.len()
+        !state.may_be_partial && state.subscribers.values().map(Letters::len).sum::<usize>() == ids.len()
     }
 
     /// The letters of one message, sorted by subscriber.
     pub fn of_message(&self, partition: i16, id: MessageId) -> Vec<(Vec<u8>, MessageId)> {
         let state = self.state.lock();
         let subscribers = state.subscribers.iter();
-        subscribers.filter_map(|(name, letters)| letters.by_origin.get(&(partition, id)).map(|id| (name.clone(), *id))).collect()
+        subscribers.filter_map(|(name, letters)| letters.id_of((partition, id)).map(|id| (name.clone(), id))).collect()
     }
 
     /// The origins with one of these ids, among a subscriber's letters from `start` on.
     pub fn origins(&self, subscriber: &[u8], ids: &BTreeSet<MessageId>, start: MessageId) -> Vec<Origin> {
         let state = self.state.lock();
-        let letters = state.subscribers.get(subscriber).into_iter().flat_map(|letters| &letters.by_origin);
-        letters.filter(|((_, id), at)| **at >= start && ids.contains(id)).map(|(origin, _)| *origin).collect()
+        let Some(letters) = state.subscribers.get(subscriber) else { return Vec::new() };
+        let found =
+            letters.iter_from(start).filter(|(at, origin)| ids.contains(&origin.1) && letters.id_of(*origin) == Some(*at));
+        found.map(|(_, origin)| origin).collect()
     }
 
     /// The first `count` of a subscriber's letters with these ids in the dead-letter queue.
     pub fn page(&self, subscriber: &str, ids: Range<MessageId>, count: usize) -> Vec<(MessageId, Key)> {
         let state = self.state.lock();
-        let letters =
-            state.subscribers.get(subscriber.as_bytes()).into_iter().flat_map(|letters| letters.by_id.range(ids.start..));
-        let page = letters.take_while(|(at, _)| **at < ids.end).take(count);
-        page.map(|(at, &((partition, id), _))| (*at, Key { subscriber: subscriber.into(), partition, id })).collect()
+        let letters = state.subscribers.get(subscriber.as_bytes()).into_iter().flat_map(|letters| letters.iter_from(ids.start));
+        let page = letters.take_while(|(at, _)| *at < ids.end).take(count);
+        page.map(|(at, (partition, id))| (at, Key { subscriber: subscriber.into(), partition, id })).collect()
     }
 
     pub fn oldest(&self, subscriber: &str) -> Option<MessageId> {
-        self.state.lock().subscribers.get(subscriber.as_bytes())?.by_id.keys().next().copied()
+        self.state.lock().subscribers.get(subscriber.as_bytes())?.oldest()
     }
 
     pub fn summaries(&self) -> Vec<LetterSummary> {
         let summary = |(name, letters): (&Vec<u8>, &Letters)| {
             // The name becomes a metric label, and a topic can be any bytes.
             let subscriber = SubscriberName::from_bytes(name).ok()?.to_string();
-            let oldest = letters.by_id.keys().next().copied();
-            Some(LetterSummary { subscriber, stored: letters.by_id.len(), oldest, expired: letters.expired })
+            let oldest = letters.oldest();
+            Some(LetterSummary { subscriber, stored: letters.len(), oldest, expired: letters.expired })
         };
         self.state.lock().subscribers.iter().filter_map(summary).collect()
     }
@@ -239,8 +224,7 @@ impl LetterIndex {
     pub fn add(&self, key: Key, id: MessageId, topic: &[u8]) {
         let mut state = self.state.lock();
         let letters = state.subscribers.entry(key.subscriber).or_default();
-        letters.by_origin.insert((key.partition, key.id), id);
-        letters.by_id.entry(id).or_insert_with(|| ((key.partition, key.id), letters.topics.add(topic)));
+        letters.add((key.partition, key.id), id, topic);
     }
 
     /// Records that the tombstones of these letters have been written, with these ids.
@@ -248,12 +232,9 @@ impl LetterIndex {
         let state = &mut *self.state.lock();
         for (key, tombstone) in tombstones {
             if let Some(letters) = state.subscribers.get_mut(&key.subscriber)
-                && let Some(id) = letters.by_origin.remove(&(key.partition, key.id))
+                && let Some(id) = letters.remove((key.partition, key.id))
             {
-                if let Some((_, topic)) = letters.by_id.remove(&id) {
-                    letters.topics.remove(topic);
-                }
-                state.removed.insert(id);
+                state.removed.insert(PackedId::new(id), PackedId::new(tombstone));
                 state.tombstones.add((key.partition, key.id), RemovedLetter { letter: id, tombstone });
             }
         }
@@ -271,21 +252,12 @@ impl LetterIndex {
         let state = &mut *self.state.lock();
         if state.start != Some(first) {
             state.tombstones.forget_before(first);
+            state.removed.retain(|letter, _| letter.get() >= first);
         }
         state.start = Some(first);
         state.may_be_partial = may_be_partial;
-        state.removed = state.removed.split_off(&first);
         for letters in state.subscribers.values_mut() {
-            while let Some(oldest) = letters.by_id.first_entry().filter(|oldest| *oldest.key() < first) {
-                let (id, (origin, topic)) = oldest.remove_entry();
-                letters.topics.remove(topic);
-                // A retried write can leave a second, later letter for the same message.
-                if letters.by_origin.get(&origin) == Some(&id) {
-                    letters.by_origin.remove(&origin);
-                    letters.expired += 1;
-                }
-            }
-            letters.by_origin.shrink_to(2 * letters.by_id.len());
+            letters.expire_before(first);
         }
         Ok(())
     }
@@ -317,7 +289,7 @@ impl HiddenMessages for LetterIndex {
     fn hides(&self, message: &StoredMessage<'_>) -> bool {
         let state = self.state.lock();
         Some(message.id) <= state.drained_at
-            || state.removed.contains(&message.id)
+            || state.removed.get(PackedId::new(message.id)).is_some()
             || letter_format::removed_by(message).is_some()
     }
 }
@@ -426,7 +398,7 @@ mod tests {
         assert_eq!(index.removed_of_message(0, key(2).id).len(), 1);
         clock.advance(1000);
         index.forget_expired(&store).await.unwrap();
-        assert!(index.state.lock().removed.is_empty());
+        assert_eq!(index.state.lock().removed.len(), 0);
         assert_eq!(index.removed_of_message(0, key(2).id), []);
         assert!(index.count_by_topic("s").is_empty());
         let only_the_unhandled_one = LetterSummary { subscriber: "s".to_owned(), stored: 0, oldest: None, expired: 1 };

@@ -1,6 +1,5 @@
 //! Finds the removed dead letters of a message, which stay in the dead-letter queue with their tombstones until they expire.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
@@ -9,6 +8,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::store::{QueueStore, StoreError};
 
+use super::dense_map::{DenseMap, PackedId};
 use super::letter_format::{self, Origin};
 use crate::partition::{Walked, walk};
 
@@ -19,24 +19,9 @@ pub struct RemovedLetter {
     pub tombstone: MessageId,
 }
 
-/// An id without padding, which makes an entry 32 bytes instead of 56.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(C, packed(2))]
-struct PackedId(i64, i16);
-
-impl PackedId {
-    const fn new(id: MessageId) -> Self {
-        Self(id.timestamp, id.sequence)
-    }
-
-    const fn get(self) -> MessageId {
-        MessageId::new(self.0, self.1)
-    }
-}
-
 /// The tombstones, by the partition and id of the original message and the id of its letter.
 #[derive(Debug, Default)]
-pub(super) struct Tombstones(BTreeMap<(i16, PackedId, PackedId), PackedId>);
+pub(super) struct Tombstones(DenseMap<(i16, PackedId, PackedId), PackedId>);
 
 impl Tombstones {
     pub(super) fn add(&mut self, (partition, id): Origin, removed: RemovedLetter) {
@@ -46,7 +31,7 @@ impl Tombstones {
     /// Oldest first.
     pub(super) fn of(&self, (partition, id): Origin) -> Vec<RemovedLetter> {
         let key = |letter| (partition, PackedId::new(id), PackedId::new(letter));
-        let entries = self.0.range(key(MessageId::MIN)..=key(MessageId::MAX));
+        let entries = self.0.iter_from(key(MessageId::MIN)).take_while(|(found, _)| *found <= key(MessageId::MAX));
         entries.map(|((_, _, letter), tombstone)| RemovedLetter { letter: letter.get(), tombstone: tombstone.get() }).collect()
     }
 
@@ -60,12 +45,12 @@ impl Tombstones {
 pub(super) struct DrainedScan {
     unread: Range<MessageId>,
     /// The letters whose tombstones are still to come.
-    origins: BTreeMap<MessageId, Origin>,
+    origins: DenseMap<MessageId, Origin>,
 }
 
 impl DrainedScan {
     pub(super) fn up_to(last: MessageId) -> Self {
-        Self { unread: MessageId::MIN..last.successor(), origins: BTreeMap::new() }
+        Self { unread: MessageId::MIN..last.successor(), origins: DenseMap::default() }
     }
 
     /// Returns false if the time is up before the end.
@@ -79,7 +64,7 @@ impl DrainedScan {
         let visit = |message: &StoredMessage<'_>| {
             self.unread.start = message.id.successor();
             if let Some(letter) = letter_format::removed_by(message) {
-                if let Some(origin) = self.origins.remove(&letter) {
+                if let Some(origin) = self.origins.remove(letter) {
                     found(origin, RemovedLetter { letter, tombstone: message.id });
                 }
             } else if let Some(origin) = letter_format::origin(|name| message.header(name)) {

@@ -1,10 +1,12 @@
 //! The queues that are open on this broker. `reconcile` writes this state; everything else reads it and waits on it.
 
 mod create;
+mod dense_map;
 pub mod expired;
 mod inbox;
 pub mod letter_format;
 mod letter_index;
+mod letter_list;
 mod letter_removals;
 mod letter_topics;
 mod losses;
