@@ -308,7 +308,8 @@ impl Delivery {
             }
             Demand::Sweep(_) if !self.phase.reads() || self.is_held() => None,
             Demand::Sweep(messages) => {
-                Some(Action::Swept(skips::sweep(&mut self.lanes, &mut self.calls, messages, regroup::MAX_LINKED_BYTES)))
+                let limits = skips::SweepLimits { allowance: self.allowance, linked_bytes: regroup::MAX_LINKED_BYTES };
+                Some(Action::Swept(skips::sweep(&mut self.lanes, &mut self.calls, messages, limits)))
             }
             Demand::Removals => {
                 let ids = self.redrives.as_ref()?.results().unremoved();

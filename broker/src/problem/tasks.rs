@@ -89,7 +89,7 @@ impl Task<'_> {
         let limit = duration::format(Duration::from_secs(trend.run_times.overdue_after()?.as_secs()));
         let predicate =
             format!("seems to hang in {overdue} of {slots} slots: its jobs have run for over {limit}, far longer than before");
-        let advice = "; stop them with `skip --interrupt`, or give the task a `timeout` if it may take that long";
+        let advice = "; stop those that `jobs` lists with `skip --interrupt --partition N --id ID`, or give the task a `timeout` if it may take that long";
         Some(TProblem { detail: Some(advice.to_owned()), ..self.problem(Kind::TaskHung, &predicate) })
     }
 

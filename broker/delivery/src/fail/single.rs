@@ -10,7 +10,7 @@ use crate::lanes::{Calls, Class, Kind, Lane, LaneId, Lanes, detach};
 
 /// To lose a message that is in a piece, a lane is loaded and written again. At this length that takes 2 MB of memory, and an eighth of
 /// one write.
-const MAX_REWRITTEN: u64 = 50_000;
+pub(super) const MAX_REWRITTEN: u64 = 50_000;
 
 /// What it takes to condemn a message of a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

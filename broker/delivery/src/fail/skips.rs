@@ -6,15 +6,23 @@
 //! Their turn may be far off, so the caller also looks for them in the log and [sweeps](sweep) them out of their lanes. A job that a
 //! sweep misses or leaves is still never sent.
 
+use std::collections::BTreeSet;
+
 use hqueue_protocol::stored::StoredMessage;
 
 use super::poison::{SKIPPED, condemn};
-use super::single::{self, Reach};
+use super::single::{self, MAX_REWRITTEN, Reach};
 use crate::ids::{Ordinal, ordinal};
 use crate::lanes::{Calls, LaneId, Lanes, RUN_BYTES};
 
-/// Taking a job from the middle of a backlog visits its runs. At this size, that costs about as much as the job's dead letter.
-const MAX_SEARCHED_BYTES: usize = 4096 * RUN_BYTES;
+/// What taking jobs from the middle of their lanes may cost.
+#[derive(Clone, Copy, Debug)]
+pub struct SweepLimits {
+    /// The memory that all lanes may take.
+    pub allowance: usize,
+    /// The size of the lanes that have to be stored in one write.
+    pub linked_bytes: usize,
+}
 
 /// The result of a [`Demand::Sweep`](crate::Demand::Sweep).
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,29 +33,39 @@ pub struct Swept {
     pub needs_scan: bool,
 }
 
-/// Condemns the skipped ones among these ascending messages. They leave their lanes only while that keeps the next write within
-/// `max_linked_bytes`.
-pub fn sweep(lanes: &mut Lanes, calls: &mut Calls, messages: &[StoredMessage<'_>], max_linked_bytes: usize) -> Swept {
+/// Condemns the skipped ones among these ascending messages.
+pub fn sweep(lanes: &mut Lanes, calls: &mut Calls, messages: &[StoredMessage<'_>], limits: SweepLimits) -> Swept {
     let mut swept = Swept::default();
+    // This stays below the level at which an eviction would drop the loaded runs again.
+    let mut room = ((limits.allowance / 4 * 3).saturating_sub(lanes.index().tally().bytes) / RUN_BYTES) as u64;
+    let mut loading = BTreeSet::new();
     for message in messages {
         let Some((id, lane)) = single::holder(lanes, message).filter(|_| lanes.skips().covers(message)) else { continue };
         let at = ordinal(message.id);
-        if at < lane.dead_to() {
+        if at < lane.dead_to() || loading.contains(&id) {
             continue;
         }
         let backlog = &lane.backlog;
         let next = backlog.first_from(lane.dead_to()).filter(|next| *next >= lane.dead_to());
         let is_next_loaded = next.is_some_and(|next| backlog.is_known_to_hold(next));
-        let can_leave = single::reach(lane, at) == Reach::Ready
-            && backlog.bytes() <= MAX_SEARCHED_BYTES
-            && lanes.index().tally().linked_bytes < max_linked_bytes;
+        let reach = single::reach(lane, at);
+        let can_leave = backlog.count() <= MAX_REWRITTEN && lanes.index().tally().linked_bytes < limits.linked_bytes;
         if at < lanes.skips().cover_of(lane) || (is_next_loaded && next == Some(at)) {
             condemn_front(lanes, id, at + 1);
             swept.has_condemned = true;
         } else if let Some(next) = next.filter(|_| !is_next_loaded) {
             lanes.adjust(id, |lane| lane.needed_to = lane.needed_to.max(next + 1));
             swept.needs_scan = true;
-        } else if can_leave {
+        } else if let Reach::Load(to) = reach
+            && can_leave
+            && (lane.needed_to >= to || backlog.count() <= room)
+        {
+            room = room.saturating_sub(backlog.count());
+            loading.insert(id);
+            lanes.adjust(id, |lane| lane.needed_to = lane.needed_to.max(to));
+            swept.needs_scan = true;
+        } else if reach == Reach::Ready && can_leave {
+            lanes.adjust(id, |lane| lane.needed_to = 0);
             swept.has_condemned |= single::condemn_alone(lanes, calls, false, id, at).is_some();
         }
     }

@@ -83,6 +83,28 @@ fn a_paused_backlog_is_counted_and_swept_in_little_memory() {
 }
 
 #[test]
+fn jobs_are_swept_from_the_middle_of_a_stored_backlog() {
+    let mut model = Model::new(2);
+    model.memory = 20 * LANE_BYTES;
+    model.workers.set(&[(&[0, 1], 2)]);
+    model.workers.paused = [0].into();
+    model.task_of = |number| u8::from(number % 2 == 0 && number > 3);
+    model.put((0..1200).map(|number| number % 3));
+    model.run(20_000);
+    model.skip_task(&[1]);
+    model.restart();
+    model.run(1000);
+    assert!(!model.delivery.details().is_in_memory());
+    model.memory = usize::MAX;
+    model.run(1);
+    model.sweep();
+    assert_eq!(model.letters, model.set_aside);
+    model.crash();
+    model.workers.paused.clear();
+    model.drain();
+}
+
+#[test]
 fn a_skipped_job_of_a_paused_task_does_not_hold_up_its_key() {
     for ordering in [Ordering::Key, Ordering::Partition] {
         let mut model = Model::with(ordering, 2);

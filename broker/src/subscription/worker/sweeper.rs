@@ -14,7 +14,9 @@ use super::keeper::{Keeper, PAGE_JOBS};
 use super::state::WorkerState;
 
 /// A pass can leave jobs that only the same pass has uncovered. Later ones would find few, at the cost of reading all that are left.
-const MAX_PASSES: u32 = 4;
+const MAX_PASSES: u32 = 8;
+/// Delivery cannot use its record during the scans for a page. Even the smallest ones uncover a page of jobs in this many.
+const MAX_SCANS: usize = PAGE_JOBS;
 /// The wait after a pass that has failed doubles between these.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// A page may have to wait until a crowd of keys before it has been sorted.
@@ -89,8 +91,7 @@ async fn sweep(worker: &Arc<impl Host>, jobs: &[StoredMessage<'_>]) -> Option<Fo
     let mut keeper = Keeper::new(worker).await;
     keeper.load_holders(jobs).await?;
     let mut found = Found::Unreachable;
-    // Each scan uncovers at least one job.
-    for _ in 0..=jobs.len() {
+    for _ in 0..MAX_SCANS {
         let action = worker.update(|state| if state.is_closed { None } else { state.poll(Demand::Sweep(jobs)) });
         let Some(Action::Swept(swept)) = action else { return None };
         if swept.has_condemned {

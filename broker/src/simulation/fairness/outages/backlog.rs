@@ -30,7 +30,7 @@ fn the_jobs_behind_another_task_are_counted_and_skipped_across_restarts() {
         let (cluster, mut brokers) = Cluster::start().await;
         let shop = open(&cluster, BROKERS, DAY, &SLOW_RETRIES).await;
         shop.put(&jobs(BROKEN, 0..3)).await;
-        // Backlogs this long are stored in pieces, which a sweep leaves alone after a restart.
+        // Backlogs this long are stored in pieces.
         for _ in 0..20 {
             shop.put(&jobs(STEADY, 0..3)).await;
             sleep(SECOND / 100).await;
