@@ -39,7 +39,7 @@ fn sources(path: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn the_parts_of_a_subscription_import_only_those_below_them() {
-    let layers = "mod repair subscription resumes parts status problems digest worker endpoint transport checkpoint records flow health report delivery gate letter outcome";
+    let layers = "mod repair trend subscription resumes parts findings status problems digest worker endpoint transport checkpoint records flow health report delivery gate letter outcome";
     let layer = |module: &str| layers.split(' ').position(|name| name == module).unwrap_or_else(|| panic!("{module:?}"));
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/subscription");
     for path in sources(&root) {
