@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Listing, Need, Rows};
+use hqueue_delivery::{Action, Demand, Listing, Need, Occasion, Rows};
 use hqueue_protocol::stored::StoredMessage;
 use tokio::time::{Instant, sleep};
 
@@ -13,8 +13,8 @@ use super::inventory::{Inventory, messages_of};
 use super::keeper::{Keeper, PAGE_JOBS};
 use super::state::WorkerState;
 
-/// A pass can leave jobs that only the same pass has uncovered. Later ones would find few, at the cost of reading all that are left.
-const MAX_PASSES: u32 = 8;
+/// A pass clears as many mixed backlogs as fit in memory. A million jobs need a few dozen by calculation, at 256 MiB.
+const MAX_PASSES: u32 = 64;
 /// Delivery cannot use its record during the scans for a page. Even the smallest ones uncover a page of jobs in this many.
 const MAX_SCANS: usize = PAGE_JOBS;
 /// The wait after a pass that has failed doubles between these.
@@ -48,7 +48,14 @@ async fn run(worker: Arc<impl Host>) {
     let mut backoff = BACKOFF.0;
     let mut passes = 0;
     let mut found = Found::Condemned;
-    while found == Found::Condemned && passes < MAX_PASSES && !worker.lock().is_closed {
+    while (found == Found::Condemned || (found == Found::Unreachable && passes == 1))
+        && passes < MAX_PASSES
+        && !worker.lock().is_closed
+    {
+        if passes > 0 {
+            // This frees the backlogs that the last pass has loaded. `status` reports a failure.
+            Keeper::new(&worker).await.write(Occasion::Memory).await;
+        }
         if let Some(result) = pass(&worker).await {
             found = result;
             passes += 1;
