@@ -209,7 +209,7 @@ struct TNaming {
   6: optional i16 partitions
 }
 
-/** The outcome of one request of publishMany. Exactly one of result and error is set. */
+/** The outcome of one request of publishMany or publishNamedMany. Exactly one of result and error is set. */
 struct TPublishOutcome {
   1: optional TPublishResult result,
   2: optional HQueueError error,
@@ -368,7 +368,12 @@ struct TRegistration {
    * Marks an additional attachment of a process, which gives a task slots of its own. It is the workerID of the process's main attachment,
    * even if that does not attach. Empty means absent. Requires workerID. Ignored by brokers up to 0.1.4.
    */
-  20: optional string mainWorkerID
+  20: optional string mainWorkerID,
+  /**
+   * A worker's number of slots, if it is above 256. The limit is 10,000. `connections` is then 256, which brokers up to 0.1.4 use instead.
+   * Requires workerID.
+   */
+  21: optional i32 slots
 }
 
 struct TRegistered {
@@ -420,7 +425,9 @@ struct TAttached {
   /** The broker treats this consumer as a worker. Otherwise the consumer must not send `running`, `slots` or `kept`. */
   7: optional bool worker,
   /** The broker follows TRegistration.tasks. */
-  8: optional bool knowsTasks
+  8: optional bool knowsTasks,
+  /** The broker follows TRegistration.slots, and this is the number in effect. */
+  9: optional i32 slots
 }
 
 /** Messages of one partition, in order, pushed on a stream. */
@@ -677,6 +684,13 @@ service HQueueService {
    * time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
    */
   TPublishResult publishNamed(1: Text queueName, 2: TPublishRequest request, 3: TNaming naming) throws (1: HQueueError error),
+  /**
+   * publishNamed for many requests, with the limits of publishMany. The lists have the same length, and each request has an outcome.
+   * Requests of one key, or of one name if they have no key, take effect in order: after one has failed, the later ones fail with
+   * EARLIER_FAILED. Brokers up to 0.1.4 do not have this method.
+   */
+  list<TPublishOutcome> publishNamedMany(1: Text queueName, 2: list<TPublishRequest> requests, 3: list<TNaming> namings)
+    throws (1: HQueueError error),
   /** Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none. */
   bool cancelNamed(1: Text queueName, 2: string name, 3: Text key) throws (1: HQueueError error),
   /** The pending put or schedule with this name and key, or an empty list. */

@@ -22,7 +22,7 @@ fn one_stream_carries_all_partitions_and_results_in_any_order() {
     let (mut stream, attached) = Stream::attach(&broker, "laptop");
     assert_eq!(
         attached,
-        TAttached::new(broker.address(), vec![broker.address()], 1000, attached.queue_i_d.clone(), None, None, None, None)
+        TAttached::new(broker.address(), vec![broker.address()], 1000, attached.queue_i_d.clone(), None, None, None, None, None)
     );
     let mut pushes = Vec::new();
     while pushes.len() < 4 {

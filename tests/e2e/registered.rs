@@ -32,6 +32,7 @@ pub(crate) fn registration(name: &str, address: &str) -> TRegistration {
         runs_tasks: None,
         finished: None,
         main_worker_i_d: None,
+        slots: None,
         tasks: None,
     }
 }

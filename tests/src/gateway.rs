@@ -169,6 +169,7 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         runs_tasks: None,
         finished: None,
         main_worker_i_d: None,
+        slots: None,
         tasks: None,
     }
 }

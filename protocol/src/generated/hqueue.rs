@@ -1460,7 +1460,7 @@ impl Default for TNaming {
 // TPublishOutcome
 //
 
-/// The outcome of one request of publishMany. Exactly one of result and error is set.
+/// The outcome of one request of publishMany or publishNamedMany. Exactly one of result and error is set.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TPublishOutcome {
   pub result: Option<TPublishResult>,
@@ -2477,10 +2477,13 @@ pub struct TRegistration {
   /// Marks an additional attachment of a process, which gives a task slots of its own. It is the workerID of the process's main attachment,
   /// even if that does not attach. Empty means absent. Requires workerID. Ignored by brokers up to 0.1.4.
   pub main_worker_i_d: Option<String>,
+  /// A worker's number of slots, if it is above 256. The limit is 10,000. `connections` is then 256, which brokers up to 0.1.4 use instead.
+  /// Requires workerID.
+  pub slots: Option<i32>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18, finished: F19, main_worker_i_d: F20) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>>, F19: Into<Option<Vec<TFinishedJobs>>>, F20: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18, finished: F19, main_worker_i_d: F20, slots: F21) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>>, F19: Into<Option<Vec<TFinishedJobs>>>, F20: Into<Option<String>>, F21: Into<Option<i32>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -2502,6 +2505,7 @@ impl TRegistration {
       tasks: tasks.into(),
       finished: finished.into(),
       main_worker_i_d: main_worker_i_d.into(),
+      slots: slots.into(),
     }
   }
 }
@@ -2529,6 +2533,7 @@ impl TSerializable for TRegistration {
     let mut f_18: Option<Vec<TTask>> = None;
     let mut f_19: Option<Vec<TFinishedJobs>> = None;
     let mut f_20: Option<String> = None;
+    let mut f_21: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2660,6 +2665,10 @@ impl TSerializable for TRegistration {
           let val = i_prot.read_string()?;
           f_20 = Some(val);
         },
+        21 => {
+          let val = i_prot.read_i32()?;
+          f_21 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2688,6 +2697,7 @@ impl TSerializable for TRegistration {
       tasks: f_18,
       finished: f_19,
       main_worker_i_d: f_20,
+      slots: f_21,
     };
     Ok(ret)
   }
@@ -2824,6 +2834,11 @@ impl TSerializable for TRegistration {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.slots {
+      o_prot.write_field_begin(&TFieldIdentifier::new("slots", TType::I32, 21))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2852,6 +2867,7 @@ impl Default for TRegistration {
       tasks: Some(Vec::new()),
       finished: Some(Vec::new()),
       main_worker_i_d: Some("".to_owned()),
+      slots: Some(0),
     }
   }
 }
@@ -3238,10 +3254,12 @@ pub struct TAttached {
   pub worker: Option<bool>,
   /// The broker follows TRegistration.tasks.
   pub knows_tasks: Option<bool>,
+  /// The broker follows TRegistration.slots, and this is the number in effect.
+  pub slots: Option<i32>,
 }
 
 impl TAttached {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(address: F1, owners: F2, heartbeat_ms: F3, queue_i_d: F4, warnings: F5, connections: F6, worker: F7, knows_tasks: F8) -> TAttached where F1: Into<Option<String>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i32>>, F7: Into<Option<bool>>, F8: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(address: F1, owners: F2, heartbeat_ms: F3, queue_i_d: F4, warnings: F5, connections: F6, worker: F7, knows_tasks: F8, slots: F9) -> TAttached where F1: Into<Option<String>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i32>>, F7: Into<Option<bool>>, F8: Into<Option<bool>>, F9: Into<Option<i32>> {
     TAttached {
       address: address.into(),
       owners: owners.into(),
@@ -3251,6 +3269,7 @@ impl TAttached {
       connections: connections.into(),
       worker: worker.into(),
       knows_tasks: knows_tasks.into(),
+      slots: slots.into(),
     }
   }
 }
@@ -3266,6 +3285,7 @@ impl TSerializable for TAttached {
     let mut f_6: Option<i32> = None;
     let mut f_7: Option<bool> = None;
     let mut f_8: Option<bool> = None;
+    let mut f_9: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3317,6 +3337,10 @@ impl TSerializable for TAttached {
           let val = i_prot.read_bool()?;
           f_8 = Some(val);
         },
+        9 => {
+          let val = i_prot.read_i32()?;
+          f_9 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3333,6 +3357,7 @@ impl TSerializable for TAttached {
       connections: f_6,
       worker: f_7,
       knows_tasks: f_8,
+      slots: f_9,
     };
     Ok(ret)
   }
@@ -3387,6 +3412,11 @@ impl TSerializable for TAttached {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.slots {
+      o_prot.write_field_begin(&TFieldIdentifier::new("slots", TType::I32, 9))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3403,6 +3433,7 @@ impl Default for TAttached {
       connections: Some(0),
       worker: Some(false),
       knows_tasks: Some(false),
+      slots: Some(0),
     }
   }
 }
@@ -13018,6 +13049,10 @@ pub trait THQueueServiceSyncClient {
   /// Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
   /// time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
   fn publish_named(&mut self, queue_name: Text, request: TPublishRequest, naming: TNaming) -> thrift::Result<TPublishResult>;
+  /// publishNamed for many requests, with the limits of publishMany. The lists have the same length, and each request has an outcome.
+  /// Requests of one key, or of one name if they have no key, take effect in order: after one has failed, the later ones fail with
+  /// EARLIER_FAILED. Brokers up to 0.1.4 do not have this method.
+  fn publish_named_many(&mut self, queue_name: Text, requests: Vec<TPublishRequest>, namings: Vec<TNaming>) -> thrift::Result<Vec<TPublishOutcome>>;
   /// Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none.
   fn cancel_named(&mut self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool>;
   /// The pending put or schedule with this name and key, or an empty list.
@@ -13864,6 +13899,33 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn publish_named_many(&mut self, queue_name: Text, requests: Vec<TPublishRequest>, namings: Vec<TNaming>) -> thrift::Result<Vec<TPublishOutcome>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("publishNamedMany", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServicePublishNamedManyArgs { queue_name, requests, namings };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("publishNamedMany", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServicePublishNamedManyResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
   fn cancel_named(&mut self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool> {
     (
       {
@@ -14051,6 +14113,10 @@ pub trait HQueueServiceSyncHandler {
   /// Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
   /// time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
   fn handle_publish_named(&self, queue_name: Text, request: TPublishRequest, naming: TNaming) -> thrift::Result<TPublishResult>;
+  /// publishNamed for many requests, with the limits of publishMany. The lists have the same length, and each request has an outcome.
+  /// Requests of one key, or of one name if they have no key, take effect in order: after one has failed, the later ones fail with
+  /// EARLIER_FAILED. Brokers up to 0.1.4 do not have this method.
+  fn handle_publish_named_many(&self, queue_name: Text, requests: Vec<TPublishRequest>, namings: Vec<TNaming>) -> thrift::Result<Vec<TPublishOutcome>>;
   /// Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none.
   fn handle_cancel_named(&self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool>;
   /// The pending put or schedule with this name and key, or an empty list.
@@ -14162,6 +14228,9 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_publish_named(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_publish_named(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_publish_named_many(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_publish_named_many(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_cancel_named(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_cancel_named(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -15980,6 +16049,66 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_publish_named_many<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServicePublishNamedManyArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_publish_named_many(args.queue_name, args.requests, args.namings) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("publishNamedMany", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServicePublishNamedManyResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServicePublishNamedManyResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("publishNamedMany", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("publishNamedMany", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("publishNamedMany", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("publishNamedMany", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
   pub fn process_cancel_named<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let args = HQueueServiceCancelNamedArgs::read_from_in_protocol(i_prot)?;
     match handler.handle_cancel_named(args.queue_name, args.name, args.key) {
@@ -16315,6 +16444,9 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "publishNamed" => {
         self.process_publish_named(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "publishNamedMany" => {
+        self.process_publish_named_many(message_ident.sequence_number, i_prot, o_prot)
       },
       "cancelNamed" => {
         self.process_cancel_named(message_ident.sequence_number, i_prot, o_prot)
@@ -20258,6 +20390,183 @@ impl HQueueServicePublishNamedResult {
 }
 
 //
+// HQueueServicePublishNamedManyArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePublishNamedManyArgs {
+  queue_name: Text,
+  requests: Vec<TPublishRequest>,
+  namings: Vec<TNaming>,
+}
+
+impl HQueueServicePublishNamedManyArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishNamedManyArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Vec<TPublishRequest>> = None;
+    let mut f_3: Option<Vec<TNaming>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_116 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_116);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TNaming> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_117 = TNaming::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_117);
+          }
+          i_prot.read_list_end()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServicePublishNamedManyArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServicePublishNamedManyArgs.requests", &f_2)?;
+    verify_required_field_exists("HQueueServicePublishNamedManyArgs.namings", &f_3)?;
+    let ret = HQueueServicePublishNamedManyArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      requests: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      namings: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("publishNamedMany_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("requests", TType::List, 2))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, self.requests.len() as i32))?;
+    for e in &self.requests {
+      e.write_to_out_protocol(o_prot)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("namings", TType::List, 3))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, self.namings.len() as i32))?;
+    for e in &self.namings {
+      e.write_to_out_protocol(o_prot)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePublishNamedManyResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePublishNamedManyResult {
+  result_value: Option<Vec<TPublishOutcome>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServicePublishNamedManyResult {
+  fn ok_or(self) -> thrift::Result<Vec<TPublishOutcome>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServicePublishNamedMany"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishNamedManyResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<TPublishOutcome>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_118 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_118);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServicePublishNamedManyResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServicePublishNamedManyResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueServiceCancelNamedArgs
 //
 
@@ -20527,8 +20836,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_116);
+            let list_elem_119 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20684,8 +20993,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_117);
+            let list_elem_120 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26674,8 +26983,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_118 = i_prot.read_string()?;
-            val.push(list_elem_118);
+            let list_elem_121 = i_prot.read_string()?;
+            val.push(list_elem_121);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26797,8 +27106,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_119 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_119);
+            let list_elem_122 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_122);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27649,9 +27958,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_120 = i_prot.read_string()?;
-            let map_val_121 = i_prot.read_string()?;
-            val.insert(map_key_120, map_val_121);
+            let map_key_123 = i_prot.read_string()?;
+            let map_val_124 = i_prot.read_string()?;
+            val.insert(map_key_123, map_val_124);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -28023,8 +28332,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_122 = i_prot.read_i16()?;
-            val.push(list_elem_122);
+            let list_elem_125 = i_prot.read_i16()?;
+            val.push(list_elem_125);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -28164,8 +28473,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_123 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_123);
+            let list_elem_126 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_126);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -28321,8 +28630,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_124 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_124);
+            let list_elem_127 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_127);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -28690,8 +28999,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_125 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_125);
+            let list_elem_128 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_128);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29553,8 +29862,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_126 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_126);
+            let list_elem_129 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_129);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29914,8 +30223,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_127 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_127);
+            let list_elem_130 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_130);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -30175,8 +30484,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_128 = i_prot.read_string()?;
-            val.push(list_elem_128);
+            let list_elem_131 = i_prot.read_string()?;
+            val.push(list_elem_131);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -30796,8 +31105,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_129 = i_prot.read_i16()?;
-            val.push(list_elem_129);
+            let list_elem_132 = i_prot.read_i16()?;
+            val.push(list_elem_132);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -31265,8 +31574,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_130 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_130);
+            let list_elem_133 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_133);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -31600,8 +31909,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_131 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_131);
+            let list_elem_134 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_134);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -31686,8 +31995,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_132 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_132);
+            let list_elem_135 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_135);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -32625,8 +32934,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_133 = i_prot.read_i16()?;
-            val.push(list_elem_133);
+            let list_elem_136 = i_prot.read_i16()?;
+            val.push(list_elem_136);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -32954,8 +33263,8 @@ impl HQueueAdminServicePauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_134 = i_prot.read_bytes()?;
-            val.push(list_elem_134);
+            let list_elem_137 = i_prot.read_bytes()?;
+            val.push(list_elem_137);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -33090,8 +33399,8 @@ impl HQueueAdminServiceUnpauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_135 = i_prot.read_bytes()?;
-            val.push(list_elem_135);
+            let list_elem_138 = i_prot.read_bytes()?;
+            val.push(list_elem_138);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -37044,8 +37353,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_136 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_136);
+            let list_elem_139 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_139);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -37282,8 +37591,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_137 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_137);
+            let list_elem_140 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_140);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -37369,8 +37678,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_138 = i_prot.read_i16()?;
-            val.push(list_elem_138);
+            let list_elem_141 = i_prot.read_i16()?;
+            val.push(list_elem_141);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -37460,8 +37769,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_139 = i_prot.read_i16()?;
-            val.push(list_elem_139);
+            let list_elem_142 = i_prot.read_i16()?;
+            val.push(list_elem_142);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -37545,8 +37854,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_140 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_140);
+            let list_elem_143 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_143);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

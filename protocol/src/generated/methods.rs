@@ -33,6 +33,7 @@ methods! {
     ReorderReplies = "reorderReplies" ReorderRepliesArgs() -> i32;
     OpenChannels = "openChannels" OpenChannelsArgs() -> i32;
     PublishNamed = "publishNamed" PublishNamedArgs(1: queue_name: Vec<u8>, 2: request: TPublishRequest, 3: naming: TNaming) -> TPublishResult;
+    PublishNamedMany = "publishNamedMany" PublishNamedManyArgs(1: queue_name: Vec<u8>, 2: requests: Vec<TPublishRequest>, 3: namings: Vec<TNaming>) -> Vec<TPublishOutcome>;
     CancelNamed = "cancelNamed" CancelNamedArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>) -> bool;
     FindNamed = "findNamed" FindNamedArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>, 4: with_message: bool) -> Vec<TDelayedPut>;
     ListSchedules = "listSchedules" ListSchedulesArgs(1: queue_name: Vec<u8>, 2: after_handle: String, 3: limit: i32) -> Vec<TDelayedPut>;

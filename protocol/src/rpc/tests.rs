@@ -85,7 +85,8 @@ samples! {
     HQueueError = HQueueError::new(2, "no such queue".to_owned(), 1);
     Vec<TPublishRequest> = vec![TPublishRequest::sample()];
     Vec<TPublishOutcome> = vec![TPublishOutcome::new(TPublishResult::sample(), HQueueError::sample(), 3)];
-    TAttached = TAttached::new("a:1".to_owned(), Vec::sample(), 1000, "id".to_owned(), None, 4, true, true);
+    TAttached = TAttached::new("a:1".to_owned(), Vec::sample(), 1000, "id".to_owned(), None, 4, true, true, 2000);
+    Vec<TNaming> = vec![TNaming::sample()];
     TPrepared = TPrepared::new(texts(), vec![1], "id".to_owned(), None);
     TIdentity = TIdentity::new("cluster".to_owned(), "broker".to_owned(), 7);
 }
@@ -193,6 +194,8 @@ same_bytes! {
     CancelDelayed cancel_delayed handle_cancel_delayed CancelDelayedArgs(queue_name: Text, handle: String) -> ();
     PublishNamed publish_named handle_publish_named
         PublishNamedArgs(queue_name: Text, request: TPublishRequest, naming: TNaming) -> TPublishResult;
+    PublishNamedMany publish_named_many handle_publish_named_many
+        PublishNamedManyArgs(queue_name: Text, requests: Vec<TPublishRequest>, namings: Vec<TNaming>) -> Vec<TPublishOutcome>;
     CancelNamed cancel_named handle_cancel_named CancelNamedArgs(queue_name: Text, name: String, key: Text) -> bool;
     FindNamed find_named handle_find_named
         FindNamedArgs(queue_name: Text, name: String, key: Text, with_message: bool) -> Vec<TDelayedPut>;

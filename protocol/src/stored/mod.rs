@@ -27,6 +27,7 @@ mod put_result;
 mod reservation;
 mod slice;
 mod topics;
+mod tracing_headers;
 mod unknown;
 
 pub use batch::PutBatch;
@@ -49,4 +50,5 @@ pub use put_result::{PublishOutcome, publish_many_result, put_result};
 pub use reservation::PutReservation;
 pub use slice::StoredSlice;
 pub use topics::{MAX_TOPICS, TopicTable};
+pub use tracing_headers::is_tracing_header;
 pub use unknown::are_unknown_fields;

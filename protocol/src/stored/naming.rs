@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::limits::{MAX_NAMED_KEY_BYTES, MAX_PUT_NAME_BYTES};
+use crate::limits::{MAX_NAMED_KEY_BYTES, MAX_PUBLISH_REQUESTS, MAX_PUT_NAME_BYTES};
 use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
 use crate::wire::{Encode, Encoding, Kind, Protocol, WireError, skip};
@@ -86,6 +86,19 @@ impl Naming {
     /// Writes the argument in the binary protocol.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         Binary::write_field(out, Kind::Struct, ARGUMENT, 0);
+        self.write_fields(out);
+    }
+
+    /// Writes the last argument of `publishNamedMany` in the binary protocol.
+    pub fn write_many(out: &mut Vec<u8>, namings: &[Self]) {
+        Binary::write_field(out, Kind::List, ARGUMENT, 0);
+        Binary::write_list(out, Kind::Struct, u32::try_from(namings.len()).unwrap_or(u32::MAX));
+        for naming in namings {
+            naming.write_fields(out);
+        }
+    }
+
+    fn write_fields(&self, out: &mut Vec<u8>) {
         for (id, text) in [(1, Some(&self.name)), (3, self.cron.as_ref()), (4, self.time_zone.as_ref())] {
             if let Some(text) = text {
                 Binary::write_field(out, Kind::String, id, 0);
@@ -110,13 +123,36 @@ impl Naming {
         }
     }
 
+    /// Reads the namings from the arguments of `publishNamedMany`. [`read_publish_many`](super::read_publish_many) reads the other two.
+    /// Both stop after the first element beyond [`MAX_PUBLISH_REQUESTS`].
+    pub fn read_many(protocol: Protocol, args: &[u8]) -> Result<Vec<Self>, BadNaming> {
+        match protocol {
+            Protocol::Binary => Self::find_many::<Binary>(args),
+            Protocol::Compact => Self::find_many::<Compact>(args),
+        }
+    }
+
     fn find<E: Encoding>(args: &[u8]) -> Result<Self, BadNaming> {
+        Self::read_fields::<E>(args, &mut Self::offset::<E>(args, Kind::Struct)?)
+    }
+
+    fn find_many<E: Encoding>(args: &[u8]) -> Result<Vec<Self>, BadNaming> {
+        let mut at = Self::offset::<E>(args, Kind::List)?;
+        let (element, count) = E::list(args, &mut at)?;
+        if count > 0 && element != Kind::Struct {
+            return Err(BadNaming::Missing);
+        }
+        (0..count).take(MAX_PUBLISH_REQUESTS + 1).map(|_| Self::read_fields::<E>(args, &mut at)).collect()
+    }
+
+    /// Where the value of the argument starts.
+    fn offset<E: Encoding>(args: &[u8], kind: Kind) -> Result<usize, BadNaming> {
         let mut at = 0;
         let mut last = 0;
         while let Some(field) = E::field(args, &mut at, last)? {
             last = field.id;
-            if (field.id, field.kind) == (ARGUMENT, Kind::Struct) {
-                return Self::read_fields::<E>(args, &mut at);
+            if (field.id, field.kind) == (ARGUMENT, kind) {
+                return Ok(at);
             }
             if field.inline.is_none() {
                 skip::<E>(args, &mut at, field.kind, 1)?;

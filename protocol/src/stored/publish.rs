@@ -28,7 +28,7 @@ pub struct PublishOptions {
     /// Only between brokers: the partition count by which the partition of an idempotent put was chosen. Brokers up to 0.1.3 skip it.
     #[doc(hidden)]
     pub partitions: Option<i16>,
-    /// Makes the request one of `publishNamed`. `publishMany` cannot carry it.
+    /// Makes the request one of `publishNamed` or `publishNamedMany`. `publishMany` cannot carry it.
     pub naming: Option<Box<Naming>>,
 }
 

@@ -140,6 +140,7 @@ export const REGISTRATION_RUNS_TASKS = 17;
 export const REGISTRATION_TASKS = 18;
 export const REGISTRATION_FINISHED = 19;
 export const REGISTRATION_MAIN_WORKER_ID = 20;
+export const REGISTRATION_SLOTS = 21;
 
 // TRegistered
 export const REGISTERED_REGISTRATION_ID = 1;
@@ -167,6 +168,7 @@ export const ATTACHED_WARNINGS = 5;
 export const ATTACHED_CONNECTIONS = 6;
 export const ATTACHED_WORKER = 7;
 export const ATTACHED_KNOWS_TASKS = 8;
+export const ATTACHED_SLOTS = 9;
 
 // TPush
 export const PUSH_PUSH_ID = 1;
@@ -766,6 +768,11 @@ export const PREPARE_SUBSCRIBER_ARGS_REGISTRATION = 2;
 export const PUBLISH_NAMED_ARGS_QUEUE_NAME = 1;
 export const PUBLISH_NAMED_ARGS_REQUEST = 2;
 export const PUBLISH_NAMED_ARGS_NAMING = 3;
+
+// The arguments of publishNamedMany
+export const PUBLISH_NAMED_MANY_ARGS_QUEUE_NAME = 1;
+export const PUBLISH_NAMED_MANY_ARGS_REQUESTS = 2;
+export const PUBLISH_NAMED_MANY_ARGS_NAMINGS = 3;
 
 // The arguments of cancelNamed
 export const CANCEL_NAMED_ARGS_QUEUE_NAME = 1;

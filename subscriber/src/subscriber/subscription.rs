@@ -79,6 +79,7 @@ impl Subscription {
             tasks: None,
             finished: None,
             main_worker_i_d: None,
+            slots: None,
         }
     }
 }

@@ -172,6 +172,7 @@ const (
 	RegistrationTasks                   = 18
 	RegistrationFinished                = 19
 	RegistrationMainWorkerID            = 20
+	RegistrationSlots                   = 21
 )
 
 // TRegistered
@@ -207,6 +208,7 @@ const (
 	AttachedConnections = 6
 	AttachedWorker      = 7
 	AttachedKnowsTasks  = 8
+	AttachedSlots       = 9
 )
 
 // TPush
@@ -968,6 +970,13 @@ const (
 	PublishNamedArgsQueueName = 1
 	PublishNamedArgsRequest   = 2
 	PublishNamedArgsNaming    = 3
+)
+
+// The arguments of publishNamedMany
+const (
+	PublishNamedManyArgsQueueName = 1
+	PublishNamedManyArgsRequests  = 2
+	PublishNamedManyArgsNamings   = 3
 )
 
 // The arguments of cancelNamed

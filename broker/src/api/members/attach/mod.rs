@@ -142,6 +142,7 @@ impl Attachments {
             connections,
             is_worker,
             tasks.map(|_| true),
+            None,
         ))
     }
 }

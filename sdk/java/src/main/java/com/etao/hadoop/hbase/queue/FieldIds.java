@@ -144,6 +144,7 @@ final class FieldIds {
   static final int REGISTRATION_TASKS = 18;
   static final int REGISTRATION_FINISHED = 19;
   static final int REGISTRATION_MAIN_WORKER_ID = 20;
+  static final int REGISTRATION_SLOTS = 21;
 
   // TRegistered
   static final int REGISTERED_REGISTRATION_ID = 1;
@@ -171,6 +172,7 @@ final class FieldIds {
   static final int ATTACHED_CONNECTIONS = 6;
   static final int ATTACHED_WORKER = 7;
   static final int ATTACHED_KNOWS_TASKS = 8;
+  static final int ATTACHED_SLOTS = 9;
 
   // TPush
   static final int PUSH_PUSH_ID = 1;
@@ -770,6 +772,11 @@ final class FieldIds {
   static final int PUBLISH_NAMED_ARGS_QUEUE_NAME = 1;
   static final int PUBLISH_NAMED_ARGS_REQUEST = 2;
   static final int PUBLISH_NAMED_ARGS_NAMING = 3;
+
+  // The arguments of publishNamedMany
+  static final int PUBLISH_NAMED_MANY_ARGS_QUEUE_NAME = 1;
+  static final int PUBLISH_NAMED_MANY_ARGS_REQUESTS = 2;
+  static final int PUBLISH_NAMED_MANY_ARGS_NAMINGS = 3;
 
   // The arguments of cancelNamed
   static final int CANCEL_NAMED_ARGS_QUEUE_NAME = 1;
