@@ -25,6 +25,8 @@ RULES = frozenset(
         "bulk-statements",
         "dedup-window",
         "key-order",
+        "named-many",
+        "named-together",
         "oversized-after-loss",
         "recorded-repeats",
         "two-round-trips",

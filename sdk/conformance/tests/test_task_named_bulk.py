@@ -1,0 +1,100 @@
+"""Named jobs, and delayed jobs of one key, share their calls."""
+
+import time
+
+import pytest
+from parts import rule
+from proxy import Proxy
+from service import HOUR, Serve, count_delayed, pending, scripts
+from support import Broker, Own, wait
+
+COUNT = 40
+FEW = 4
+"""Leaves room for a call that finds the queue missing, and for a first chunk that starts early."""
+
+
+def reminders(options: str = "") -> list[str]:
+    return [f"mail job{n} name=n{n} delay={HOUR}{options}" for n in range(COUNT)]
+
+
+def puts(proxy: Proxy) -> list[str]:
+    """Returns the methods of the calls that have published since the last time."""
+    methods = [method for _, method in proxy.calls if method.startswith("publish")]
+    proxy.calls.clear()
+    return methods
+
+
+@rule("named-many")
+@pytest.mark.parametrize("options", ["", " key=acme"], ids=["keyless", "one-key"])
+def test_named_jobs_share_a_call(broker: Broker, serve: Serve, proxy: Proxy, options: str) -> None:
+    def takes_few_calls() -> bool:
+        assert web.many(reminders(options)) == ["return", str(COUNT)]
+        return len(puts(proxy)) <= FEW
+
+    web = serve(proxy.url, "mail")
+    # A stall can cause repeats.
+    wait("a bulk enqueue of few calls", takes_few_calls)
+    assert {name: row["key"] for name, row in pending(broker).items()} == {f"n{n}": "acme" if options else f"n{n}" for n in range(COUNT)}
+
+
+@rule("named-together")
+def test_concurrent_named_jobs_share_calls(broker: Broker, serve: Serve, proxy: Proxy) -> None:
+    def shares_a_call() -> bool:
+        assert web.together(reminders()) == []
+        return "publishNamedMany" in puts(proxy)
+
+    proxy.on_put_reply = lambda: time.sleep(0.02)
+    web = serve(proxy.url, "mail")
+    wait("a shared call", shares_a_call)
+    assert count_delayed(broker) == COUNT
+
+
+@rule("named-many")
+def test_delayed_jobs_of_one_key_share_a_call(broker: Broker, serve: Serve, proxy: Proxy) -> None:
+    broker.create_queue("q")
+    assert serve(proxy.url, "mail").many(f"mail {n} key=acme delay={HOUR}" for n in range(COUNT)) == ["return", str(COUNT)]
+    assert len(puts(proxy)) <= FEW
+    assert count_delayed(broker) == COUNT
+
+
+@pytest.mark.parametrize("is_old", [False, True], ids=["new-broker", "old-broker"])
+def test_the_jobs_of_a_name_take_effect_in_order(broker: Broker, serve: Serve, proxy: Proxy, is_old: bool) -> None:
+    if is_old:
+        proxy.hide("publishNamedMany")
+    later = [f"report a name=n0 delay={HOUR}", "mail plain", f"report b name=n1 delay={HOUR} if-pending=keep", f"report c name=s every={HOUR}"]
+    web = serve(proxy.url, "mail", "report")
+    assert web.many(reminders() + later) == ["return", str(COUNT + 4)]
+    assert web.together([f"{task} d name=n{n} delay={HOUR}" for n in (2, 3) for task in ("mail", "report")], "in-order") == []
+    assert {name for name, row in pending(broker).items() if row["topic"] == "report"} == {"n0", "n2", "n3", "s"}
+    assert (count_delayed(broker), scripts(broker)) == (COUNT + 1, ["plain"])
+
+
+def test_a_lost_reply_repeats_only_the_jobs_that_are_not_due_soon(broker: Broker, serve: Serve, proxy: Proxy) -> None:
+    broker.create_queue("q")
+    web = serve(proxy.url, "mail")
+    proxy.lose_reply_to = b"job20"
+    assert web.many(reminders()) == ["return", str(COUNT)]
+    assert (count_delayed(broker), proxy.lose_reply_to) == (COUNT, None)
+
+    frames: list[bytes] = []
+    proxy.on_put = frames.append
+    proxy.lose_reply_to = b"urgent"
+    assert web.many([*reminders(), "mail urgent name=soon delay=1"])[0] == "raise"
+    assert web.said("failed") == [[str(COUNT), "CLIENT", "maybe"]]
+    assert sum(b"urgent" in frame for frame in frames) == 1
+    assert wait("the release", lambda: scripts(broker)) == ["urgent"]
+
+
+def test_a_refused_named_job_is_reported_alone(serve: Serve, own: Own) -> None:
+    broker = own(Broker("standalone", "--max-message-bytes", "1024"))
+    jobs = reminders(" key=acme")
+    jobs[20] = jobs[20].replace("job20", "x" * 2000)
+    web = serve(broker.url, "mail")
+    assert web.many(jobs)[0] == "raise"
+    [taken] = map(int, web.values("taken"))
+    failed = {int(index): error for index, *error in web.said("failed")}
+    assert (min(failed), [n for n, error in failed.items() if "TOO_LARGE" in error]) == (20, [20])
+    assert set(pending(broker)) == {f"n{n}" for n in range(taken) if n not in failed}
+
+    assert [failure[:2] for failure in web.together(jobs)] == [["20", "TOO_LARGE"]]
+    assert count_delayed(broker) == COUNT - 1
