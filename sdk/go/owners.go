@@ -101,7 +101,7 @@ func (a *attachment) attach(ctx context.Context, address string, limit time.Dura
 	a.reserveSlots(opened, reservations)
 	a.followOwners()
 	a.unlock()
-	a.logWarnings(attached.Warnings)
+	a.logWarnings(a.registration.warnings(attached))
 	if a.tasks != nil {
 		a.tasks.OnAttach(attached.KnowsTasks)
 	}

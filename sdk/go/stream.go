@@ -19,7 +19,7 @@ const (
 	// lastWriteWithin bounds how long a worker that has ended tries to send its last frame.
 	lastWriteWithin = time.Second
 	// maxUnsent is far more results than a broker can be waiting for. It bounds the memory if one pushes without reading.
-	maxUnsent = 64 * worker.MaxConcurrency
+	maxUnsent = 8 * worker.MaxConcurrency
 )
 
 var errNotReading = errors.New("the broker does not read its results")

@@ -21,7 +21,7 @@ const (
 
 // SubscribeOptions are the settings of a worker. Subscribing changes only what they name.
 type SubscribeOptions struct {
-	// Concurrency is how many messages this worker handles at a time, from 1 to 256. The default is the subscription's option
+	// Concurrency is how many messages this worker handles at a time, from 1 to 10,000. The default is the subscription's option
 	// connections if an operator has set one, and otherwise 16.
 	Concurrency int
 	// Start is where a new subscriber starts, as in [ScanOptions]. The default is latest.
@@ -112,14 +112,28 @@ func newConsumerID() string {
 	return fmt.Sprintf("%.64s-%d-%.8s", notInConsumerID.ReplaceAllString(cmp.Or(host, "go"), "_"), os.Getpid(), rand.Text())
 }
 
+// maxConnections is the limit of a registration's connections. More slots need a field that brokers up to 0.1.4 ignore.
+const maxConnections = 256
+
+// warnings returns what to log about a broker's reply.
+func (r registration) warnings(attached wire.Attached) []string {
+	if r.concurrency <= maxConnections || attached.Slots > 0 {
+		return attached.Warnings
+	}
+	return append(attached.Warnings, fmt.Sprintf("a broker up to version 0.1.4 fills only %d of the worker's %d slots", maxConnections, r.concurrency))
+}
+
 func (r registration) arguments(queue, queueID string, jobs worker.Registration, tasks []wire.Task) wire.Fields {
 	fields := append(wire.Fields{}, r.fields...).OptionalString(wire.RegistrationQueueID, queueID).
-		String(wire.RegistrationConnections, strconv.Itoa(cmp.Or(r.concurrency, defaultConcurrency))).
+		String(wire.RegistrationConnections, strconv.Itoa(min(cmp.Or(r.concurrency, defaultConcurrency), maxConnections))).
 		Flag(wire.RegistrationConnectionsIsDefault, r.concurrency == 0).
 		String(wire.RegistrationWorkerID, r.workerID).
 		OptionalString(wire.RegistrationMainWorkerID, r.mainWorkerID).
 		RunningJobs(wire.RegistrationRunning, jobs.Running).
 		FinishedJobs(wire.RegistrationFinished, jobs.Finished)
+	if r.concurrency > maxConnections {
+		fields = fields.I32(wire.RegistrationSlots, r.concurrency)
+	}
 	if r.runsTasks {
 		fields = fields.Tasks(wire.RegistrationTasks, tasks)
 	}

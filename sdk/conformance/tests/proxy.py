@@ -10,6 +10,7 @@ CALL_HEADER = b"\x80\x01\x00\x01"
 WORKER_ID = b"\x0b\x00\x0e\x00\x00\x00"
 TASKS = b"\x0f\x00\x12\x0c"
 MAIN_WORKER_ID = b"\x0b\x00\x14\x00\x00\x00"
+SLOTS = b"\x08\x00\x15\x00\x00"
 KNOWS_TASKS = b"\x02\x00\x08\x01"
 ATTACH_REPLY = b"\x80\x01\x00\x02\x00\x00\x00\x06attach"
 PUT_REPLY = re.compile(rb"\x80\x01\x00\x02\x00\x00\x00.publish")
@@ -47,6 +48,8 @@ class Proxy:
         """Plays a broker that does not know the worker protocol."""
         self.hides_tasks = hides_tasks
         """Plays a broker that ignores a worker's list of tasks."""
+        self.hides_slots = False
+        """Plays a broker that gives a worker at most 256 slots."""
         self.target = target
         """The address to which new connections lead."""
         self.drops_replies = False
@@ -117,6 +120,8 @@ class Proxy:
                         self.attaches.append(frame.partition(b"attach")[2][4:])
                     if self.hides_workers:
                         frame = hide_field(frame, WORKER_ID)
+                    if self.hides_slots and method == "attach":
+                        frame = hide_field(frame, SLOTS)
                     if self.hides_tasks and method == "attach":
                         frame = hide_field(hide_field(frame, TASKS), MAIN_WORKER_ID)
                     if self.lose_reply_to and self.lose_reply_to in frame:

@@ -102,7 +102,7 @@ def test_a_broker_that_ignores_the_list_gets_one_attachment(broker: Broker, prox
 
 
 def test_the_sdk_refuses_too_many_slots(broker: Broker, serve: Serve) -> None:
-    worker = serve(broker.url, "mail,slots=257")
+    worker = serve(broker.url, "mail,slots=10001")
     with contextlib.suppress(BrokenPipeError):
         os.write(worker.process.stdin.fileno(), b"work 1\n")
     worker.wait_for("fatal", "CLIENT")

@@ -14,10 +14,10 @@ import (
 )
 
 func TestSlotsOutOfRangeAreRefused(t *testing.T) {
-	for _, slots := range []int{-1, 257} {
+	for _, slots := range []int{-1, 10_001} {
 		t.Run(fmt.Sprint(slots), func(t *testing.T) {
 			defer func() {
-				if text := fmt.Sprint(recover()); !strings.Contains(text, "Slots must be from 1 to 256") {
+				if text := fmt.Sprint(recover()); !strings.Contains(text, "Slots must be from 1 to 10000") {
 					t.Error(text)
 				}
 			}()

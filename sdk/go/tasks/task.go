@@ -51,7 +51,7 @@ type HandleOptions struct {
 	Timeout  time.Duration
 	// Expires skips a job that has been due for longer than this when it would start. It has the same range.
 	Expires time.Duration
-	// Slots gives the task 1 to 256 slots of its own in each worker, in addition to [RunOptions.Concurrency]. Its jobs run only in these
+	// Slots gives the task 1 to 10,000 slots of its own in each worker, in addition to [RunOptions.Concurrency]. Its jobs run only in these
 	// slots, and no other job does.
 	Slots int
 }

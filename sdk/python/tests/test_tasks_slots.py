@@ -64,9 +64,9 @@ def run(tasks: Tasks, gate: threading.Event) -> Iterator[Run]:
         results[0].result(TIMEOUT)
 
 
-@pytest.mark.parametrize("slots", [0, -1, 257, 1.5, "2", True])
+@pytest.mark.parametrize("slots", [0, -1, 10_001, 1.5, "2", True])
 def test_an_invalid_number_is_refused(slots: Any) -> None:
-    with pytest.raises(ValueError, match="slots .* 1 to 256"):
+    with pytest.raises(ValueError, match="slots .* 1 to 10000"):
         Tasks("q").task(slots=slots)
 
 

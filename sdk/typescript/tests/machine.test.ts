@@ -47,7 +47,7 @@ test("an offer that a blocked event loop has not claimed goes back, and can no l
   machine.tick(1000);
   assert.equal(lane.take(1000), undefined);
   machine.finished(0, 0, undefined, 1100);
-  assert.deepEqual(lane.take(1100), { finished: [], results: [], running: [], slots: 256 });
+  assert.deepEqual(lane.take(1100), { finished: [], results: [], running: [], slots: 10_000 });
 });
 
 test("a slow push keeps only the message that was claimed last", () => {
@@ -125,7 +125,7 @@ test("after a freeze, nothing starts until a frame arrives one interval later", 
   receive(lane, 4400, {});
   assert.equal(lane.take(4400), undefined);
   receive(lane, 4500, {});
-  assert.deepEqual([lane.take(4500)?.slots, actions], [256, []]);
+  assert.deepEqual([lane.take(4500)?.slots, actions], [10_000, []]);
 });
 
 /** Starts the first message of a push that has an epoch. */
@@ -185,4 +185,17 @@ test("a drain owes its results for 5 s, unless they were sent and the broker has
       assert.deepEqual([machine.owesResults(4999), machine.owesResults(5000)], [!(isSent && isOrderly), false]);
     }
   }
+});
+
+test("among many running pushes, a new one conflicts only with its key or another ordering", () => {
+  const { machine, open, receive } = setUp(1000);
+  const lane = open();
+  const isAdmitted = (id: number, key: string, ordering = "key") => {
+    receive(lane, 0, { pushes: [{ ...push(id, [id]), ordering, keys: [key] }] });
+    return lane.unanswered.has(id);
+  };
+  for (let id = 0; id < 300; id++) assert.ok(isAdmitted(id, `key${id}`));
+  assert.deepEqual([isAdmitted(300, "key0"), isAdmitted(301, "key299"), isAdmitted(302, "new", "none")], [false, false, false]);
+  machine.finished(299, 1, undefined, 0);
+  assert.ok(isAdmitted(303, "key299"));
 });

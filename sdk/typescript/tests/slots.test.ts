@@ -6,10 +6,10 @@ import { test } from "node:test";
 import { type TaskContext, Tasks } from "hqueue-sdk";
 import { atEnd, Broker, Lines, until } from "./support";
 
-test("slots are an integer from 1 to 256", async () => {
+test("slots are an integer from 1 to 10,000", async () => {
   const tasks = new Tasks("jobs");
-  for (const slots of [0, 1.5, 257]) assert.throws(() => tasks.task("mail", () => "sent", { slots }), /RangeError: invalid slots/);
-  assert.equal(await tasks.task("mail", () => "sent", { slots: 256 }).call(), "sent");
+  for (const slots of [0, 1.5, 10_001]) assert.throws(() => tasks.task("mail", () => "sent", { slots }), /RangeError: invalid slots/);
+  assert.equal(await tasks.task("mail", () => "sent", { slots: 10_000 }).call(), "sent");
 });
 
 test("a task that is defined while the worker runs gets its own slots", async (t) => {

@@ -10,6 +10,7 @@ type Attached struct {
 	Connections int
 	IsWorker    bool
 	KnowsTasks  bool
+	Slots       int
 }
 
 func (d *decoder) attached() (value Attached) {
@@ -31,6 +32,8 @@ func (d *decoder) attached() (value Attached) {
 			value.IsWorker = d.bool()
 		case AttachedKnowsTasks:
 			value.KnowsTasks = d.bool()
+		case AttachedSlots:
+			value.Slots = d.i32()
 		}
 	})
 	return value

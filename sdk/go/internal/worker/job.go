@@ -102,8 +102,24 @@ func (job *Job) mayHang() bool {
 	return job.isAbandoned && job.hasBegun && !job.isHung
 }
 
+// mayHaveRivals reports whether a new job's partition may have a job that its stream is not waiting for. That is rare, and only then must
+// the new job be compared with the others, of which there can be thousands.
+func (m *Machine) mayHaveRivals(job *Job) bool {
+	awaited := 0
+	for _, s := range m.streams {
+		if s != job.stream && s.partitions[job.Partition] > 0 {
+			return true
+		}
+		awaited += len(s.jobs)
+	}
+	return len(m.active)+len(m.waiting) > awaited
+}
+
 // obstacle returns the answer to a new job that must not run beside an unfinished one, or else the zero verdict.
 func (m *Machine) obstacle(job *Job) (verdict wire.Verdict) {
+	if !m.mayHaveRivals(job) {
+		return verdict
+	}
 	for _, others := range [][]*Job{m.active, m.waiting} {
 		for _, other := range others {
 			// A broker keeps the order among the pushes that it is waiting for.

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// MaxConcurrency is the most pushes that a broker sends at a time. As a number of slots, it means that there is no further limit.
-	MaxConcurrency = 256
+	// MaxConcurrency is the most slots of a worker. In a frame, this many leave its registration as the only limit.
+	MaxConcurrency = 10_000
 	// slowAfter is how long a message may wait for a slot, or behind the other messages of its push.
 	slowAfter = 200 * time.Millisecond
 	// hungAfter is how long the handler of an abandoned job may take to return, so that one that stops promptly fails no health check.
@@ -146,6 +146,7 @@ func (m *Machine) pushed(s *Stream, push wire.Push, now time.Time) {
 		m.answer(job, stopping, now)
 	default:
 		s.jobs[push.ID] = job
+		s.partitions[job.Partition]++
 		m.waiting = append(m.waiting, job)
 	}
 }
@@ -219,7 +220,7 @@ func (m *Machine) answer(job *Job, verdict wire.Verdict, now time.Time) {
 		m.publish(report{job.name(now), result, records, now}, now)
 		return
 	}
-	delete(s.jobs, job.push.ID)
+	s.forget(job)
 	m.send(s, result)
 	s.remember(records, now)
 	if job.isSlow && verdict.Failure == 0 {
@@ -229,7 +230,7 @@ func (m *Machine) answer(job *Job, verdict wire.Verdict, now time.Time) {
 
 // giveBack returns a job without a running message to its broker.
 func (m *Machine) giveBack(job *Job, now time.Time) {
-	delete(job.stream.jobs, job.push.ID)
+	job.stream.forget(job)
 	m.waiting = without(m.waiting, job)
 	m.sendProgress(job, 0, now)
 }
@@ -256,7 +257,7 @@ func (m *Machine) abandon(job *Job, now time.Time) {
 	job.abandonedAt = now
 	m.waiting = without(m.waiting, job)
 	if job.stream != nil {
-		delete(job.stream.jobs, job.push.ID)
+		job.stream.forget(job)
 	}
 	if job.hasBegun {
 		job.end = job.consumed + 1
@@ -286,10 +287,14 @@ func (m *Machine) Tick(now time.Time) {
 			m.noteHung(job)
 		}
 	}
+	declining := map[*Stream]bool{}
 	for len(m.waiting) > 0 && now.Sub(m.waiting[0].since) >= slowAfter {
 		job := m.waiting[0]
 		m.giveBack(job, now)
-		job.stream.slots = m.countActive(func(other *Job) bool { return other.stream == job.stream && !other.isAbandoned })
+		declining[job.stream] = true
+	}
+	for s := range declining {
+		s.slots = m.countActive(func(job *Job) bool { return job.stream == s && !job.isAbandoned })
 	}
 	if m.IsBlocked() && !wasBlocked {
 		m.actions = append(m.actions, Action{Kind: ReportBlocked})

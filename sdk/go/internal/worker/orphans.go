@@ -7,8 +7,8 @@ import (
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
-// maxReports is twice what can run when a stream ends. A job whose result is forgotten is merely repeated.
-const maxReports = 2 * MaxConcurrency
+// maxNames is more than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs.
+const maxNames = 12_000
 
 // A report is a finished job whose result a broker may have missed.
 type report struct {
@@ -51,7 +51,7 @@ func (m *Machine) moved(s *Stream, id int64, now time.Time) {
 	switch {
 	case id < 0:
 		// The broker has forgotten the job, although its partition may come back.
-		m.retell(s, func(other int64) bool { return other == id }, now)
+		m.retell(s, id, now)
 	case job == nil:
 		if i := slices.IndexFunc(s.slowSuccesses, func(r report) bool { return r.name.PushID == id }); i >= 0 {
 			m.adoptReport(s.slowSuccesses[i], now)
@@ -70,7 +70,7 @@ func (m *Machine) moved(s *Stream, id int64, now time.Time) {
 
 // adopt makes an orphan of a running job.
 func (m *Machine) adopt(job *Job, now time.Time) {
-	delete(job.stream.jobs, job.push.ID)
+	job.stream.forget(job)
 	m.lastOrphanID--
 	job.push.ID = m.lastOrphanID
 	job.stream = nil
@@ -96,7 +96,7 @@ func (m *Machine) publish(finished report, now time.Time) {
 	for _, s := range m.streams {
 		m.sendReport(s, finished, now)
 	}
-	m.reports = append(m.reports[max(0, len(m.reports)+1-maxReports):], finished)
+	m.reports = append(m.reports[max(0, len(m.reports)+len(m.active)+1-maxNames):], finished)
 	m.mayOweResults = true
 }
 
@@ -105,15 +105,17 @@ func (m *Machine) sendReport(s *Stream, finished report, now time.Time) {
 	s.remember(finished.records, now)
 }
 
-// retell names the chosen orphans on a stream, and answers those that have finished.
-func (m *Machine) retell(s *Stream, isChosen func(id int64) bool, now time.Time) {
-	for _, name := range m.names(now) {
-		if isChosen(name.PushID) {
-			m.sendName(s, name)
+// retell names an orphan on a stream, and answers it if it has finished.
+func (m *Machine) retell(s *Stream, id int64, now time.Time) {
+	for _, job := range m.active {
+		if job.isOrphan() && job.push.ID == id {
+			m.sendName(s, job.name(now))
 		}
 	}
+	m.expireReports(now)
 	for _, finished := range m.reports {
-		if isChosen(finished.name.PushID) {
+		if finished.name.PushID == id {
+			m.sendName(s, finished.name)
 			m.sendReport(s, finished, now)
 		}
 	}
@@ -122,8 +124,10 @@ func (m *Machine) retell(s *Stream, isChosen func(id int64) bool, now time.Time)
 // introduceOrphans tells a new stream what its registration did not: the results, and what has changed meanwhile.
 func (m *Machine) introduceOrphans(s *Stream, registered []wire.RunningJob, now time.Time) {
 	current := m.names(now)
+	isCurrent := idsOf(current)
+	isRegistered := idsOf(registered)
 	for _, name := range current {
-		if !hasName(registered, name.PushID) {
+		if !isRegistered[name.PushID] {
 			m.sendName(s, name)
 		}
 	}
@@ -131,14 +135,18 @@ func (m *Machine) introduceOrphans(s *Stream, registered []wire.RunningJob, now 
 		m.sendReport(s, finished, now)
 	}
 	for _, name := range registered {
-		if !hasName(current, name.PushID) {
+		if !isCurrent[name.PushID] {
 			m.send(s, wire.Result{PushID: name.PushID, GivesBack: true})
 		}
 	}
 }
 
-func hasName(names []wire.RunningJob, id int64) bool {
-	return slices.ContainsFunc(names, func(name wire.RunningJob) bool { return name.PushID == id })
+func idsOf(names []wire.RunningJob) map[int64]bool {
+	ids := make(map[int64]bool, len(names))
+	for _, name := range names {
+		ids[name.PushID] = true
+	}
+	return ids
 }
 
 func (m *Machine) cancelOrphan(origin *Stream, id int64, now time.Time) {
@@ -164,6 +172,9 @@ func (m *Machine) withdraw(job *Job, except *Stream, now time.Time) {
 // the push repeats.
 func (m *Machine) notePushToOrphans(pushed *Job, now time.Time) {
 	m.reports = slices.DeleteFunc(m.reports, func(r report) bool { return r.name.Partition == pushed.Partition })
+	if !m.mayHaveRivals(pushed) {
+		return
+	}
 	for _, job := range m.active {
 		if job.isOrphan() && job.Partition == pushed.Partition && shares(pushed.held(), job.held(), idOf) {
 			m.withdraw(job, nil, now)

@@ -14,6 +14,8 @@ type Stream struct {
 	heartbeat time.Duration
 	// jobs holds the pushes that the broker is waiting for.
 	jobs map[int64]*Job
+	// partitions counts them by partition.
+	partitions map[int]int
 	// slowSuccesses holds the slow jobs that have succeeded since the broker's last frame, because the connection may have been dead already.
 	// The results of the first few, as many as sent says, have left in a frame.
 	slowSuccesses []report
@@ -47,6 +49,7 @@ func (m *Machine) Register(now time.Time) Registration {
 // Attached handles a successful attach.
 func (m *Machine) Attached(registration Registration, heartbeat time.Duration, now time.Time) *Stream {
 	s := &Stream{heartbeat: heartbeat, jobs: map[int64]*Job{}, slots: MaxConcurrency, announcedSlots: MaxConcurrency, lastSent: registration.sentAt}
+	s.partitions = map[int]int{}
 	m.streams = append(m.streams, s)
 	if registration.version != m.unconfirmed.version {
 		m.sendFinished(s, m.unconfirmed.list(now))
@@ -107,6 +110,14 @@ func (m *Machine) heard(s *Stream, now time.Time) {
 	if !s.wokeAt.IsZero() && now.Sub(s.wokeAt) >= s.heartbeat && !s.isOverdue(now) {
 		s.wokeAt = time.Time{}
 		m.sendSoon(s)
+	}
+}
+
+// forget notes that the broker no longer waits for a job.
+func (s *Stream) forget(job *Job) {
+	if s.jobs[job.push.ID] == job {
+		delete(s.jobs, job.push.ID)
+		s.partitions[job.Partition]--
 	}
 }
 

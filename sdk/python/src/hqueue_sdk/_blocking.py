@@ -228,7 +228,7 @@ class Queue(BaseQueue):
 
         An existing subscriber keeps its options. The broker still validates `options`, and those that differ are logged as a warning.
 
-        Returning consumes the message. Raising retries it, except for `Busy` and `Reject`. Up to `concurrency` calls, at most 256, run at a
+        Returning consumes the message. Raising retries it, except for `Busy` and `Reject`. Up to `concurrency` calls, at most 10,000, run at a
         time, for messages that need no order among them. Closing waits up to `drain_timeout` seconds for the calls in flight.
 
         Without `topics`, `partitions` or `concurrency`, the operator's settings apply, or else all topics, all partitions and 16.

@@ -121,6 +121,7 @@ class Attached(Struct):
     connections: int | None = None
     is_worker = False
     knows_tasks = False
+    slots: int | None = None
     thrift_spec = _spec(
         address=(_fields.ATTACHED_ADDRESS, TEXT),
         owners=(_fields.ATTACHED_OWNERS, list_of(TEXT)),
@@ -130,6 +131,7 @@ class Attached(Struct):
         connections=(_fields.ATTACHED_CONNECTIONS, I32),
         is_worker=(_fields.ATTACHED_WORKER, BOOL),
         knows_tasks=(_fields.ATTACHED_KNOWS_TASKS, BOOL),
+        slots=(_fields.ATTACHED_SLOTS, I32),
     )
 
 

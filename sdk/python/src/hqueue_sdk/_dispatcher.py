@@ -13,7 +13,7 @@ from ._push import Ledger, Push
 from ._scheduler import Member, Scheduler
 from ._stream import ALL_SLOTS, Stream
 
-MAX_CONCURRENCY = 256
+MAX_CONCURRENCY = ALL_SLOTS
 _SLOW_SECONDS = 0.2
 """How long a worker lets a message wait for a thread, or behind the other messages of its push."""
 
@@ -175,12 +175,17 @@ class Dispatcher:
         self._is_sweep_scheduled = False
         for placeholder in [each for each in self._placeholders if each in self.member.running and self._is_due(each)]:
             self.finish(placeholder)
+        declining: list[Stream] = []
         for push, stream in self._divisible():
             if self._is_due(push):
                 if push in self.member.waiting:
-                    self._give_back(stream, push)
+                    push.is_given_back = True
+                    self._scheduler.withdraw(self.member, push)
+                    declining.append(stream)
                 elif progress := push.split(stream.recent):
                     stream.report(progress)
+        for stream in dict.fromkeys(declining):
+            self._lower_slots(stream)
 
     def _is_due(self, push: Push) -> bool:
         is_due = time.monotonic() - push.since >= _SLOW_SECONDS
@@ -188,9 +193,7 @@ class Dispatcher:
             self._schedule_sweep()
         return is_due
 
-    def _give_back(self, stream: Stream, push: Push) -> None:
-        push.is_given_back = True
-        self._scheduler.withdraw(self.member, push)
+    def _lower_slots(self, stream: Stream) -> None:
         if stream.placeholder in self.member.running:
             # A thread is already being held for this stream's next push.
             return

@@ -9,7 +9,8 @@ from ._push import Push
 from ._stream import Stream
 
 _KEEP_RESULT_SECONDS = 600
-_MAX_RESULTS = 512
+_MAX_JOBS = 12_000
+"""More than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs."""
 
 
 def _withdrawal(job_id: int) -> bytes:
@@ -88,6 +89,7 @@ class Orphans:
     def add(self, push: Push) -> None:
         push.id = self._last_id = self._last_id - 1
         orphan = self._running[push] = _Orphan(push)
+        del self._finished[: max(0, len(self._running) + len(self._finished) - _MAX_JOBS)]
         for stream in self.streams:
             stream.name(orphan.name())
 
@@ -97,7 +99,7 @@ class Orphans:
         for stream in self.streams:
             stream.report(orphan.result)
         if not push.job.is_abandoned:
-            self._finished = [*self._finished, orphan][-_MAX_RESULTS:]
+            self._finished.append(orphan)
 
     def name_again(self, stream: Stream, job_id: int) -> None:
         """A broker forgets a job that has moved, although its partition may come back."""
@@ -122,8 +124,11 @@ class Orphans:
         """A push shows that its partition's owner has been told the results. If it repeats a job, the owner has not adopted that job."""
         if self._finished and new.messages:
             self._finished = [orphan for orphan in self._finished if orphan.partition != new.partition]
+        if not self._running:
+            return
+        ids = {message.id for message in new.messages}
         for push, orphan in self._running.items():
-            if orphan.partition == new.partition and not set(orphan.ids).isdisjoint(message.id for message in new.messages):
+            if orphan.partition == new.partition and not ids.isdisjoint(orphan.ids):
                 push.abandon()
                 on_abandoned(push)
 

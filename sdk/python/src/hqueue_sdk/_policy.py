@@ -12,7 +12,7 @@ Missed = Literal["run", "skip"]
 # The limits of the protocol.
 _MAX_ATTEMPTS = 2**31 - 1
 _MAX_SECONDS = 365 * 86400
-_MAX_SLOTS = 256
+_MAX_SLOTS = 10_000
 MAX_TASKS = 10_000
 
 _DEFAULT_ATTEMPTS = 16

@@ -37,6 +37,8 @@ _MAX_REMEMBERED = 100_000
 """Per partition. A message that is not remembered is merely repeated."""
 _PROGRESS_SECONDS = 0.001
 """Jobs that are quicker than this share a result, which would otherwise cost more than they do."""
+_MAX_UNINDEXED = 32
+"""Up to this many pushes of a partition, comparing a new one with each costs less than an index of their messages."""
 _pack_result_head = struct.Struct(">bhqbhi").pack
 
 Listener = Callable[[Any], object]
@@ -306,11 +308,43 @@ class _Remembered(NamedTuple):
     until: float
 
 
+class _Index:
+    """Finds the few of a partition's many pushes with which a new one can conflict."""
+
+    def __init__(self, pushes: set[Push]) -> None:
+        self._by_ordering: defaultdict[str, dict[bytes | MessageId, set[Push]]] = defaultdict(dict)
+        self._keys: dict[Push, set[bytes | MessageId]] = {}
+        """A push stays listed under the messages that it has since finished or given back."""
+        for push in pushes:
+            self.add(push)
+
+    def add(self, push: Push) -> None:
+        self._keys[push] = push._ordered_by()
+        for key in self._keys[push]:
+            self._by_ordering[push._ordering].setdefault(key, set()).add(push)
+
+    def remove(self, push: Push) -> None:
+        by_key = self._by_ordering[push._ordering]
+        for key in self._keys.pop(push):
+            by_key[key].remove(push)
+            if not by_key[key]:
+                del by_key[key]
+
+    def rivals_of(self, push: Push) -> set[Push]:
+        found: set[Push] = set()
+        for ordering, by_key in self._by_ordering.items():
+            is_parallel = ordering == push._ordering and ordering in ("key", "none")
+            for key in push._ordered_by() if is_parallel else by_key:
+                found.update(by_key.get(key, ()))
+        return found
+
+
 class Ledger:
     """A subscriber's unfinished pushes, and the messages that its abandoned pushes have consumed."""
 
     def __init__(self) -> None:
         self.unfinished: dict[int, set[Push]] = {}
+        self._indexes: dict[int, _Index] = {}
         self._consumed: defaultdict[int, dict[MessageId, _Remembered]] = defaultdict(dict)
 
     def admit(self, push: Push, is_replaceable: bool) -> bool:
@@ -320,7 +354,8 @@ class Ledger:
         """
         if not push.messages:
             return False
-        others = self.unfinished.get(push.partition, ())
+        index = self._indexes.get(push.partition)
+        others = index.rivals_of(push) if index else self.unfinished.get(push.partition, ())
         if others and any(push.retries_hung(other) for other in others):
             reason = "an earlier run of this job was given up and has not returned"
             if is_replaceable:
@@ -336,6 +371,10 @@ class Ledger:
         if push.consumed == len(push.messages):
             return False
         self.unfinished.setdefault(push.partition, set()).add(push)
+        if index:
+            index.add(push)
+        elif len(others) > _MAX_UNINDEXED:
+            self._indexes[push.partition] = _Index(self.unfinished[push.partition])
         return True
 
     def _skip_consumed(self, push: Push) -> None:
@@ -350,6 +389,10 @@ class Ledger:
 
     def finish(self, push: Push) -> None:
         self.unfinished[push.partition].remove(push)
+        if index := self._indexes.get(push.partition):
+            index.remove(push)
+            if len(self.unfinished[push.partition]) < _MAX_UNINDEXED // 2:
+                del self._indexes[push.partition]
         if not self.unfinished[push.partition]:
             del self.unfinished[push.partition]
         if push.job.is_abandoned and push.consumed > push.reported:

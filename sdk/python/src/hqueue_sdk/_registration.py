@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
 from . import _decode, _encode, _fields, _finished, _policy
-from ._encode import BOOL, STRING, STRUCT
+from ._encode import BOOL, I32, STRING, STRUCT
 from ._errors import Error, ErrorCode, has_code
 from ._filter import Filter
 from ._link import Link
@@ -16,6 +16,8 @@ from ._target import Identity
 
 Options = Mapping[str, str | int | timedelta]
 
+MAX_CONNECTIONS = 256
+"""The limit of a registration's `connections`. More slots need a field that brokers up to 0.1.4 ignore."""
 _MAX_REGISTRATION_BYTES = (1 << 20) - 1024
 """A frame on a shared channel has up to 1 MiB, and the rest of an attach takes less than 1 KiB."""
 
@@ -102,7 +104,7 @@ class Registration:
         fields = [
             self._common_fields(is_new_queue),
             _encode.string(_fields.REGISTRATION_ADDRESS, ""),
-            _encode.string(_fields.REGISTRATION_CONNECTIONS, str(self.connections)),
+            _encode.string(_fields.REGISTRATION_CONNECTIONS, str(min(self.connections, MAX_CONNECTIONS))),
             _encode.number(_fields.REGISTRATION_CONNECTIONS_IS_DEFAULT, BOOL, self.connections_is_default),
             _encode.string(_fields.REGISTRATION_QUEUE_ID, self._queue_id),
             _encode.options(_fields.REGISTRATION_OPTIONS, self._options),
@@ -112,6 +114,7 @@ class Registration:
             _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, tasks is not None),
             _policy.encode(listed),
             _encode.string(_fields.REGISTRATION_MAIN_WORKER_ID, self._main_worker_id),
+            _encode.number(_fields.REGISTRATION_SLOTS, I32, self.connections if self.connections > MAX_CONNECTIONS else None),
         ]
         room = min(_finished.MAX_BYTES, _MAX_REGISTRATION_BYTES - sum(map(len, fields)))
         if entries := _finished.encode(finished, room):
@@ -129,5 +132,8 @@ class Registration:
         is_main = self._main_worker_id is None
         if tasks and is_main and not attached.knows_tasks and (ignored := _policy.needing_the_broker(tasks)):
             warning = f"the broker ignores these policies of tasks, which need version 0.1.4: {', '.join(ignored)}"
+            attached.warnings = [*attached.warnings, warning]
+        if self.connections > MAX_CONNECTIONS and attached.slots is None:
+            warning = f"a broker up to version 0.1.4 fills only {MAX_CONNECTIONS} of the worker's {self.connections} slots"
             attached.warnings = [*attached.warnings, warning]
         return attached

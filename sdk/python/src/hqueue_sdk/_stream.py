@@ -8,11 +8,11 @@ from ._lease import UNLIMITED, Lease
 from ._link import Link
 from ._push import Push
 
-ALL_SLOTS = 256
-"""With this many slots, only `connections` limits the broker."""
+ALL_SLOTS = 10_000
+"""The most slots of a worker. In a frame, this many leave its registration as the only limit."""
 _SILENT_INTERVALS = 5
-_RESULTS_PER_FRAME = 512
-"""With reasons of 1 KiB, these stay within a frame's limit of 1 MiB."""
+_RESULTS_PER_FRAME = 128
+"""With reasons of 1 KiB and traces of 4 KiB, these stay within a frame's limit of 1 MiB."""
 _ONE_RESULT = _encode.sequence_head(_fields.CONSUMER_FRAME_RESULTS, STRUCT, 1)
 
 

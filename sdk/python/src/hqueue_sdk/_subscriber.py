@@ -55,7 +55,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         if not callable(listener):
             raise TypeError("the listener must be callable")
         if concurrency is not None and not 1 <= concurrency <= MAX_CONCURRENCY:
-            raise ValueError("concurrency must be 1 to 256")
+            raise ValueError(f"concurrency must be 1 to {MAX_CONCURRENCY}")
         check_timeout(drain_timeout)
         self.name = name
         self._client = queue._client

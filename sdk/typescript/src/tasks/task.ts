@@ -28,7 +28,7 @@ export interface TaskOptions<Args> {
   expiresMs?: number | undefined;
   /** Whether to run an occurrence of a schedule if a later one is waiting. By default `run`. */
   missed?: "run" | "skip" | undefined;
-  /** Gives the task 1 to 256 slots of its own, in addition to `concurrency`. Its jobs run only in these slots, and no other job does. */
+  /** Gives the task 1 to 10,000 slots of its own, in addition to `concurrency`. Its jobs run only in these slots, and no other job does. */
   slots?: number | undefined;
   /** Checks a job's JSON object before the handler gets it, for example with a Zod schema. If it throws, the attempt fails. */
   parse?: ((value: unknown) => Args) | undefined;

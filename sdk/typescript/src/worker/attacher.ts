@@ -14,6 +14,9 @@ import { encodeFinished } from "./history";
 import type { Registered } from "./push";
 import type { Subscription } from "./subscription";
 
+/** The limit of a registration's `connections`. More slots need a field that brokers up to 0.1.4 ignore. */
+export const MAX_CONNECTIONS = 256;
+
 export interface Attachment {
   connection: Connection;
   /** The TAttached. */
@@ -77,7 +80,8 @@ export class Attacher {
     const registered = this.#jobsToReport();
     const registration = new Writer()
       .raw(this.#subscription.registration)
-      .data(F.REGISTRATION_CONNECTIONS, String(concurrency))
+      .data(F.REGISTRATION_CONNECTIONS, String(Math.min(concurrency, MAX_CONNECTIONS)))
+      .i32(F.REGISTRATION_SLOTS, concurrency > MAX_CONNECTIONS ? concurrency : undefined)
       .bool(F.REGISTRATION_CONNECTIONS_IS_DEFAULT, isDefaultConcurrency)
       .data(F.REGISTRATION_WORKER_ID, workerId)
       .data(F.REGISTRATION_MAIN_WORKER_ID, mainWorkerId)

@@ -56,8 +56,8 @@ export class Driver {
 
   start(): void {
     this.#port.on("message", (mail: ToStreams) => {
-      this.#collect();
-      if (mail === "collect") return this.#scheduleFlush();
+      if (Array.isArray(mail)) return this.#collectSlots(mail);
+      if (mail.kind !== "failed") this.#collect();
       if (mail.kind === "drain") return this.#close();
       if (mail.kind === "giveUp") return this.#giveUp();
       if (mail.kind === "addTask") this.#addTask(mail.task);
@@ -79,7 +79,13 @@ export class Driver {
   }
 
   #collect(): void {
-    for (const group of this.#groups) group.collect();
+    for (const group of this.#groups) group.collectAll(now());
+  }
+
+  #collectSlots(slots: readonly number[]): void {
+    const time = now();
+    for (const slot of slots) this.#groups[groupOf(slot)]?.collect(slot, time);
+    this.#scheduleFlush();
   }
 
   #attached(stream: Stream, reply: Struct): void {

@@ -4,8 +4,8 @@ import { History, type Outcome } from "./history";
 import type { ConsumerFrame, NamedJob, Result } from "./push";
 import type { Run } from "./run";
 
-/** This many slots leave the concurrency as the only limit. */
-export const MAX_CONCURRENCY = 256;
+/** The most slots of a worker. In a frame, this many leave its registration as the only limit. */
+export const MAX_CONCURRENCY = 10_000;
 /** A broker keeps a silent worker's jobs for at least 5 heartbeat intervals. The other two allow for delays on the way. */
 const LEASE_INTERVALS = 3;
 /** This is from "Reporting finished jobs" in docs/protocol.md. */

@@ -12,6 +12,7 @@ import { Lane, MAX_CONCURRENCY } from "./lane";
 import { Memory } from "./memory";
 import { Orphans } from "./orphans";
 import { type BrokerFrame, BUSY, FAILED, type Failure, type Push, type Registered, type Result } from "./push";
+import { Rivals } from "./rivals";
 import { Run } from "./run";
 import { Unconfirmed } from "./unconfirmed";
 
@@ -47,6 +48,11 @@ export class Machine {
   readonly #memory = new Memory();
   /** The runs that have a slot. */
   readonly #slots = new Map<number, Run>();
+  /** The slots that have been used, and are free again. */
+  readonly #freed: number[] = [];
+  /** The slots whose offer was revoked, and has not been answered. */
+  readonly #revoked = new Set<number>();
+  readonly #rivals = new Rivals();
   /** Waiting for a slot, in order: pushes, and streams whose slots were lowered. */
   readonly #line = new Set<Run | Lane>();
   /** Streams whose turn has come, and since when. Each holds a slot for its next push, or a nearer broker would always take it. */
@@ -154,6 +160,9 @@ export class Machine {
     const run = this.#slots.get(slot);
     if (!run) return;
     this.#slots.delete(slot);
+    this.#freed.push(slot);
+    this.#revoked.delete(slot);
+    this.#rivals.delete(run);
     const result = this.#resultOf(run, consumed, failure);
     if (run.abandonedAt === undefined && !run.isRevoked) this.#lastJobEnded = time;
     if (run.abandonedAt !== undefined) {
@@ -177,9 +186,14 @@ export class Machine {
     for (const [lane, since] of this.#reserved) {
       if (time - since >= SLOW_MS) this.#reserved.delete(lane);
     }
+    const declining = new Set<Lane>();
     for (const run of this.#runs()) {
-      if (run.lane && !run.isSlow && time - run.since >= SLOW_MS) this.#relieve(run, run.lane, time);
+      const { lane } = run;
+      if (!lane || run.isSlow || time - run.since < SLOW_MS) continue;
+      this.#relieve(run, time);
+      if (run.isRevoked) declining.add(lane);
     }
+    for (const lane of declining) this.#lowerSlots(lane, time);
     this.#dispatch(time);
   }
 
@@ -210,7 +224,7 @@ export class Machine {
     for (const run of this.#orphans.supersededBy(push)) this.#abandon(run, time);
     if (this.#isDraining) return lane.report({ id, consumed: 0, failure: STOPPING });
     if (lane.isSuspended(time)) return lane.report({ id, consumed: 0, kept: 0 });
-    const others = this.#runs().filter((run) => run.push.partition === push.partition && !run.isRevoked);
+    const others = this.#rivals.of(push);
     if (others.some((run) => run.isRetriedBy(push, time))) {
       // The retry can arrive before the tick that begins the retirement.
       if (this.#stopsOnHang) return lane.report({ id, consumed: 0, failure: LEFT_TO_OTHERS });
@@ -222,6 +236,7 @@ export class Machine {
     if (from === push.ids.length) return answer({ id, consumed: from });
     const run = new Run(push, from, lane, time);
     lane.unanswered.set(id, run);
+    this.#rivals.add(run);
     if (this.#reserved.delete(lane)) this.#offer(run, lane, time);
     else this.#line.add(run);
   }
@@ -230,7 +245,7 @@ export class Machine {
   #dispatch(time: number): void {
     if (this.#line.size === 0 || this.#isDraining) return;
     // A revoked offer that has not been answered shows that the event loop is still blocked.
-    for (const run of this.#slots.values()) if (run.isRevoked) return;
+    if (this.#revoked.size > 0) return;
     for (const next of this.#line) {
       if (this.#slots.size + this.#reserved.size >= this.#concurrency) return;
       this.#line.delete(next);
@@ -244,9 +259,8 @@ export class Machine {
   }
 
   #offer(run: Run, lane: Lane, time: number): void {
-    if (lane.isSuspended(time)) return this.#answer(run, { id: run.push.id, consumed: run.from, kept: 0 }, time);
-    let slot = 0;
-    while (this.#slots.has(slot)) slot += 1;
+    if (lane.isSuspended(time)) return this.#relieve(run, time);
+    const slot = this.#freed.pop() ?? this.#slots.size;
     run.slot = slot;
     run.since = time;
     this.#slots.set(slot, run);
@@ -257,21 +271,27 @@ export class Machine {
   #seal(run: Run): boolean {
     this.#line.delete(run);
     run.started ??= run.slot === undefined ? run.from : this.#handlers.seal(run.slot);
-    return !run.isRevoked;
+    if (!run.isRevoked) return true;
+    this.#rivals.delete(run);
+    if (run.slot !== undefined) this.#revoked.add(run.slot);
+    return false;
   }
 
   /** Gives back the messages of a slow push that have not started. */
-  #relieve(run: Run, lane: Lane, time: number): void {
+  #relieve(run: Run, time: number): void {
     run.isSlow = true;
     if (!this.#seal(run)) {
       this.#answer(run, { id: run.push.id, consumed: run.from, kept: 0 }, time);
-      if (this.#reserved.has(lane) || lane.isSuspended(time)) return;
-      lane.setSlots([...lane.unanswered.values()].filter((each) => each.slot !== undefined).length);
-      this.#line.add(lane);
     } else if (run.end - run.reported > 1) {
       const started = run.started ?? run.end;
       this.#keep(run, started - 1, started, time);
     }
+  }
+
+  #lowerSlots(lane: Lane, time: number): void {
+    if (this.#reserved.has(lane) || lane.isSuspended(time)) return;
+    lane.setSlots([...lane.unanswered.values()].filter((each) => each.slot !== undefined).length);
+    this.#line.add(lane);
   }
 
   /** Reports the messages before the index `consumed`, and gives back those from `end` on. */

@@ -24,9 +24,9 @@ export interface Hiring {
   starts: SharedArrayBuffer;
 }
 
-/** `collect` says that there are results in the shared memory. */
+/** An array lists the slots that have a result in the shared memory. */
 export type ToStreams =
-  | "collect"
+  | number[]
   | { kind: "failed"; slot: number; consumed: number; failure: Failure }
   | { kind: "addTask"; task: WorkerTask }
   | { kind: "drain" }

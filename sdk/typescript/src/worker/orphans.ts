@@ -6,8 +6,8 @@ import { attemptAt, type NamedJob, type Push, type Result } from "./push";
 import type { Run } from "./run";
 
 const KEEP_RESULT_MS = 600_000;
-/** Keeps a registration small. A result that is forgotten merely repeats its job. */
-const MAX_RESULTS = 512;
+/** More than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs. */
+const MAX_JOBS = 12_000;
 
 interface Orphan {
   readonly job: Omit<NamedJob, "runningMs">;
@@ -20,6 +20,7 @@ interface Orphan {
 export class Orphans {
   readonly #lanes: ReadonlySet<Lane>;
   readonly #orphans = new Map<number, Orphan>();
+  readonly #running = new Map<Run, Orphan>();
   #lastId = 0;
 
   constructor(lanes: ReadonlySet<Lane>) {
@@ -27,7 +28,7 @@ export class Orphans {
   }
 
   get hasRunning(): boolean {
-    return [...this.#orphans.values()].some((orphan) => orphan.run);
+    return this.#running.size > 0;
   }
 
   /** The jobs for a new stream's registration. */
@@ -51,17 +52,21 @@ export class Orphans {
     const job = { id: this.#lastId, partition: run.push.partition, ids: run.heldIds(), attempt: attemptAt(run.push.attempt, run.reported) };
     const orphan = { job, since: run.since, run, finished: undefined };
     this.#orphans.set(job.id, orphan);
+    this.#running.set(run, orphan);
+    for (const [id, { finished }] of this.#orphans) {
+      if (this.#orphans.size <= MAX_JOBS) break;
+      if (finished) this.#orphans.delete(id);
+    }
     for (const lane of this.#lanes) lane.name(nameOf(orphan, time));
   }
 
   finish(run: Run, result: Result, time: number): void {
-    const orphan = [...this.#orphans.values()].find((each) => each.run === run);
+    const orphan = this.#running.get(run);
     if (!orphan) return;
+    this.#running.delete(run);
     orphan.run = undefined;
     orphan.finished = { result: { ...result, id: orphan.job.id }, outcomes: outcomesOf(run.push, run.reported, result), at: time };
     for (const lane of this.#lanes) answer(orphan, lane, time);
-    const finished = this.#current(time).filter((each) => each.finished);
-    for (const each of finished.slice(0, -MAX_RESULTS)) this.#orphans.delete(each.job.id);
   }
 
   /** A broker forgets a job that has moved, although its partition may come back. */
@@ -75,6 +80,7 @@ export class Orphans {
   /** Forgets a job, and returns its run if that has not finished. */
   withdraw(id: number, cancelledBy?: Lane): Run | undefined {
     const run = this.#orphans.get(id)?.run;
+    if (run) this.#running.delete(run);
     this.#orphans.delete(id);
     for (const lane of this.#lanes) {
       if (run && lane !== cancelledBy) lane.report({ id, consumed: 0, kept: 0 });

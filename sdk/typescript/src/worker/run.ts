@@ -71,6 +71,7 @@ export class Run {
   }
 }
 
-function marksOf(push: Push): readonly string[] {
+/** Pushes of one partition and ordering conflict if they share one of these. */
+export function marksOf(push: Push): readonly string[] {
   return push.ordering === "key" ? push.keys : push.ids;
 }

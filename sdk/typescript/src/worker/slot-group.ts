@@ -5,7 +5,7 @@ import * as F from "../fields";
 import type { Brokers } from "../net/brokers";
 import { now } from "../time";
 import type { Struct } from "../wire/reader";
-import { Attacher, type Attachment, type Cluster } from "./attacher";
+import { Attacher, type Attachment, type Cluster, MAX_CONNECTIONS } from "./attacher";
 import { describeJob } from "./frames";
 import type { Health } from "./health";
 import { MAX_CONCURRENCY } from "./lane";
@@ -107,13 +107,15 @@ export class SlotGroup {
     this.#context.offer([slot, Buffer.from(buffer, byteOffset, length).toString("latin1"), from, startBy]);
   }
 
-  collect(): void {
-    const time = now();
-    for (const slot of this.#offered) {
-      const consumed = this.#context.starts.consumed(slot);
-      if (consumed !== undefined) this.finish(slot, consumed, undefined);
-      else this.machine.progressed(slot - this.#firstSlot, this.#context.starts.progress(slot), time);
-    }
+  collectAll(time: number): void {
+    for (const slot of this.#offered) this.collect(slot, time);
+  }
+
+  collect(slot: number, time: number): void {
+    if (!this.#offered.has(slot)) return;
+    const consumed = this.#context.starts.consumed(slot);
+    if (consumed !== undefined) this.finish(slot, consumed, undefined);
+    else this.machine.progressed(slot - this.#firstSlot, this.#context.starts.progress(slot), time);
   }
 
   finish(slot: number, consumed: number, failure: Failure | undefined): void {
@@ -145,6 +147,10 @@ export class SlotGroup {
     }
     this.machine.opened(stream.lane, registered, now());
     this.#followConcurrency(reply.number(F.ATTACHED_CONNECTIONS));
+    const { concurrency } = this.#subscription;
+    if (concurrency > MAX_CONNECTIONS && !reply.has(F.ATTACHED_SLOTS)) {
+      this.#context.health.warnOnce(`a broker up to version 0.1.4 fills only ${MAX_CONNECTIONS} of the worker's ${concurrency} slots`);
+    }
     this.#context.attached(stream, reply);
     stream.start(this.#streamEvents);
   }

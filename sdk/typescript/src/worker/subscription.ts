@@ -10,7 +10,7 @@ import { Writer } from "../wire/writer";
 import { MAX_CONCURRENCY } from "./lane";
 
 export interface WorkerOptions {
-  /** How many handlers run at a time, 1 to 256. By default 16, unless the subscriber has the option `connections`. */
+  /** How many handlers run at a time, 1 to 10,000. By default 16, unless the subscriber has the option `connections`. */
   concurrency?: number | undefined;
   /** The options of a new subscriber, named as on the command line, such as `{ "max-attempts": 5 }`. An existing one keeps its own. */
   options?: Readonly<Record<string, string | number | boolean>> | undefined;

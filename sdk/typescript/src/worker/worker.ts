@@ -39,6 +39,8 @@ class ThreadWorker implements Worker {
   readonly #dismiss: () => void;
   readonly #starts = new Starts();
   #isWakeupScheduled = false;
+  /** The slots with a result that no mail has announced. */
+  readonly #unannounced: number[] = [];
   #onStarted: (() => void) | undefined;
   #onStopped: (error: HQueueError | undefined) => void = () => undefined;
   readonly #post = (mail: ToStreams) => this.#port.postMessage(mail);
@@ -46,17 +48,18 @@ class ThreadWorker implements Worker {
   /** This wakes the stream thread at once, because the next handler starts in the same turn of the event loop. */
   readonly #progress = (slot: number, consumed: number) => {
     this.#starts.setProgress(slot, consumed);
-    this.#post("collect");
+    this.#post([...this.#unannounced.splice(0), slot]);
   };
 
   readonly #answer = (slot: number, consumed: number, failure: Failure | undefined) => {
     if (failure) return this.#post({ kind: "failed", slot, consumed, failure });
     this.#starts.finish(slot, consumed);
+    this.#unannounced.push(slot);
     if (this.#isWakeupScheduled) return;
     this.#isWakeupScheduled = true;
     soon(() => {
       this.#isWakeupScheduled = false;
-      this.#post("collect");
+      if (this.#unannounced.length > 0) this.#post(this.#unannounced.splice(0));
     });
   };
 

@@ -11,8 +11,8 @@ from celery.exceptions import ImproperlyConfigured
 from kombu.transport import virtual
 
 from .._blocking import Queue
-from .._dispatcher import MAX_CONCURRENCY
 from .._errors import Reject
+from .._registration import MAX_CONNECTIONS
 from .._runtime import block_on, call_soon
 from .._scheduler import Scheduler
 from . import _apps, _backlog, _envelope, _space, _tombstones, _warnings
@@ -44,7 +44,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         self.unsettled = Unsettled()
         self._transport = connection
         self._cluster = connection.cluster
-        self._slots = MAX_CONCURRENCY
+        self._slots = MAX_CONNECTIONS
         self._scheduler: Scheduler | None = None
         """Shares the slots among the queues."""
         self._by_tag: dict[str, Consumer | Follower] = {}
@@ -123,7 +123,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
     @translated()
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
         """A worker's slots follow its pool. Celery's count also rises for each task with an `eta`, and falls after a reconnect."""
-        slots = self.worker_slots() if self.worker_slots else min(prefetch_count or MAX_CONCURRENCY, MAX_CONCURRENCY)
+        slots = self.worker_slots() if self.worker_slots else min(prefetch_count or MAX_CONNECTIONS, MAX_CONNECTIONS)
         before, self._slots = self._slots, slots
         if self._scheduler is not None and slots != before:
             call_soon(functools.partial(self._scheduler.resize, slots))

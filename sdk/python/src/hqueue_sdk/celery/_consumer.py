@@ -16,12 +16,12 @@ from celery.worker import state
 
 from .. import _runtime
 from .._blocking import Queue, Subscriber, _open
-from .._dispatcher import MAX_CONCURRENCY
 from .._errors import Busy, Error, Reject
 from .._health import State
 from .._job import current_job
 from .._message import Message
 from .._policy import Policy
+from .._registration import MAX_CONNECTIONS
 from .._scheduler import Scheduler
 from .._threads import Waiter
 from ..tasks._request import NO_KEY
@@ -87,7 +87,7 @@ class Consumer:
     def grow(self, scheduler: Scheduler, slots: int) -> None:
         """A subscriber's slots are fixed and limited, so further slots need further subscribers."""
         while self._slots < slots and not self._is_cancelled:
-            added = min(slots - self._slots, MAX_CONCURRENCY)
+            added = min(slots - self._slots, MAX_CONNECTIONS)
             self._add_subscriber(scheduler, added)
             self._slots += added
 

@@ -7,7 +7,7 @@ from celery.exceptions import ImproperlyConfigured
 from celery.signals import task_received
 from kombu.utils.compat import detect_environment
 
-from .._dispatcher import MAX_CONCURRENCY
+from .._registration import MAX_CONNECTIONS
 from ._channel import Channel
 from ._errors import translated
 from ._install import SCHEME
@@ -20,7 +20,7 @@ def _slots(consumer: Any) -> int:
     autoscaler = getattr(consumer.controller, "autoscaler", None)
     size: int = autoscaler.max_concurrency if autoscaler else consumer.pool.num_processes
     prefetch: int = max(size, 1) * consumer.prefetch_multiplier
-    return max(size, min(prefetch or MAX_CONCURRENCY, MAX_CONCURRENCY))
+    return max(size, min(prefetch or MAX_CONNECTIONS, MAX_CONNECTIONS))
 
 
 def _note_request(request: Any, **_: object) -> None:

@@ -130,7 +130,7 @@ class Tasks:
         A job fails or times out at most `attempts` times. `retry_min`, `retry_max` and `timeout` replace the subscriber's `retry-min`,
         `retry-max` and `max-run-time`. A job that has been due for longer than `expires` is skipped. Times are seconds or timedeltas.
 
-        With `slots`, from 1 to 256, the task has that many slots in each process, in addition to `concurrency`. Its jobs run only in those,
+        With `slots`, from 1 to 10,000, the task has that many slots in each process, in addition to `concurrency`. Its jobs run only in those,
         and no other job does.
 
         With `every`, or with `cron` in the IANA `time_zone`, `run` declares a schedule that calls it without arguments. With

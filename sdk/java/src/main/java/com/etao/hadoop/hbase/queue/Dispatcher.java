@@ -18,7 +18,7 @@ import java.util.function.Predicate;
 /** Runs the pushes of all of a slot group's streams, a limited number at a time, and keeps conflicting ones apart. Thread-safe. */
 final class Dispatcher {
   private static final Log LOG = new Log(HQueueSubscriber.class);
-  static final int MAX_CONCURRENCY = 256;
+  static final int MAX_CONCURRENCY = Replies.ALL_SLOTS;
   /** How long a message may wait for a thread, or behind the other messages of its push, if the broker can take it back. */
   private static final long SLOW_MS = 200;
   private static final long SWEEP_MS = SLOW_MS / 4;
@@ -131,10 +131,11 @@ final class Dispatcher {
     synchronized (pool) {
       isSweepScheduled = false;
       running.values().stream().filter(push -> push.stream.isWorker && push.isAwaited() && !push.isSlow && isDue(push, SLOW_MS)).forEach(Push::split);
+      Set<Replies> declining = new HashSet<>();
       for (Push push : new ArrayList<>(waiting)) {
         if (push.stream.isWorker) {
           if (!push.messages.isEmpty() && isDue(push, SLOW_MS) && waiting.remove(push)) {
-            giveBack(push);
+            giveBack(push, declining.add(push.stream));
           }
         } else if (isHeldUp() && isDue(push, waitLimitMs.getAsLong()) && waiting.remove(push)) {
           finish(push);
@@ -159,11 +160,12 @@ final class Dispatcher {
     return pool.isExhausted() && waiting.size() > idleWorkers();
   }
 
-  private void giveBack(Push push) {
+  /** {@code isFirst} is false if this sweep has already counted the running pushes of the stream. */
+  private void giveBack(Push push, boolean isFirst) {
     if (!placeholders.containsKey(push.stream)) {
       waiting.add(placeholders.computeIfAbsent(push.stream, Push::new));
     }
-    if (!placeholders.get(push.stream).isStarted) {
+    if (isFirst && !placeholders.get(push.stream).isStarted) {
       push.stream.setSlots(ledger.awaited(push.stream, other -> other.isStarted).size());
     }
     push.isGivenBack = true;

@@ -18,7 +18,8 @@ import org.apache.thrift.TException;
  */
 final class Orphans {
   private static final long KEEP_RESULT_MS = 600_000;
-  private static final int MAX_RESULTS = 512;
+  /** More than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs. */
+  private static final int MAX_JOBS = 12_000;
   private static final long MAX_PAUSE_MS = 250;
   /** How long after its last job a worker that is leaving tries to report its results. This is enough for a broker to restart. */
   private static final long REPORT_WINDOW_MS = 5000;
@@ -164,6 +165,9 @@ final class Orphans {
     push.id = --lastId;
     Orphan orphan = new Orphan(push);
     running.put(orphan.id, orphan);
+    if (running.size() + finished.size() > MAX_JOBS) {
+      finished.poll();
+    }
     streams.forEach(stream -> orphan.tell(stream, false));
   }
 
@@ -174,9 +178,6 @@ final class Orphans {
     orphan.finishedMs = Threads.nowMs();
     streams.forEach(stream -> orphan.tell(stream, true));
     finished.add(orphan);
-    if (finished.size() > MAX_RESULTS) {
-      finished.remove();
-    }
   }
 
   /** A broker forgets a job that has moved, although its partition may come back. */

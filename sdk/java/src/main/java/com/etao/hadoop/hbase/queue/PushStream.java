@@ -19,6 +19,7 @@ final class PushStream implements AutoCloseable {
   String queueId;
   List<String> warnings = Collections.emptyList();
   boolean knowsTasks;
+  boolean knowsSlots;
   /** The concurrency that the broker asked for when the stream began, or 0. */
   private int connections;
   private int heartbeatMs = 1000;
@@ -47,6 +48,7 @@ final class PushStream implements AutoCloseable {
         case FieldIds.ATTACHED_CONNECTIONS: connections = in.i32(); break;
         case FieldIds.ATTACHED_WORKER: replies.isWorker = in.bool(); break;
         case FieldIds.ATTACHED_KNOWS_TASKS: knowsTasks = in.bool(); break;
+        case FieldIds.ATTACHED_SLOTS: knowsSlots = in.i32() > 0; break;
         default: in.skip();
       }
     }

@@ -1,5 +1,6 @@
 package com.etao.hadoop.hbase.queue;
 
+import java.util.ArrayList;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Collectors;
@@ -9,10 +10,12 @@ final class Registration {
   private static final Log LOG = new Log(HQueueSubscriber.class);
   /** It stands for the process id, which Java 8 can tell only after a lookup of the host's name. */
   private static final String PROCESS = Integer.toHexString(UUID.randomUUID().hashCode());
+  /** The limit of a registration's {@code connections}. More slots need a field that brokers up to 0.1.4 ignore. */
+  private static final int MAX_CONNECTIONS = 256;
 
   final String workerId = UUID.randomUUID().toString();
   private final HQueue queue;
-  private final int maxConcurrency;
+  private final int slots;
   private final String consumerId = newConsumerId();
   private final Orphans orphans;
   private final Subscription subscription;
@@ -26,7 +29,7 @@ final class Registration {
     this.orphans = orphans;
     this.queue = queue;
     this.subscription = subscription;
-    this.maxConcurrency = maxConcurrency;
+    slots = Math.min(subscription.concurrency, maxConcurrency);
   }
 
   /** Starts with the host's name, if that is known without a lookup, which may block. */
@@ -77,8 +80,11 @@ final class Registration {
       settings.create(carrier, queue.name);
     }
     Encoder.Fields consumer = out -> {
-      settings.writeRegistration(out, maxConcurrency, queueId);
+      settings.writeRegistration(out, Math.min(slots, MAX_CONNECTIONS), queueId);
       out.string(FieldIds.REGISTRATION_WORKER_ID, workerId);
+      if (slots > MAX_CONNECTIONS) {
+        out.i32(FieldIds.REGISTRATION_SLOTS, slots);
+      }
     };
     Orphans.Registered jobs = orphans.register(consumer);
     Encoder.Fields registration = out -> {
@@ -95,6 +101,10 @@ final class Registration {
     attached = identity;
     if (subscription.tasks != null && subscription.mainWorkerId == null && !stream.knowsTasks && !hasMetOldBroker.getAndSet(true)) {
       warnOfIgnoredPolicies();
+    }
+    if (slots > MAX_CONNECTIONS && !stream.knowsSlots) {
+      stream.warnings = new ArrayList<>(stream.warnings);
+      stream.warnings.add("a broker up to version 0.1.4 fills only " + MAX_CONNECTIONS + " of the worker's " + slots + " slots");
     }
     return stream;
   }

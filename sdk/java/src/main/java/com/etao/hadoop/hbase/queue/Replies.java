@@ -8,10 +8,10 @@ import java.util.List;
 
 /** What a consumer has yet to send on one stream, and the results that it has recently sent there. Thread-safe. */
 final class Replies {
-  /** With this many slots, only the subscriber's {@code connections} limit the broker. */
-  static final int ALL_SLOTS = 256;
-  /** Keeps a frame under 1 MiB even if every result has the longest reason. */
-  private static final int MAX_RESULTS = 256;
+  /** The most slots of a worker. In a frame, this many leave its registration as the only limit. */
+  static final int ALL_SLOTS = 10_000;
+  /** Keeps a frame under 1 MiB even if every result has the longest reason and trace. */
+  private static final int MAX_RESULTS = 128;
 
   /** Whether the broker knows the worker protocol. It is set before the stream is shared. */
   boolean isWorker;

@@ -91,10 +91,10 @@ public final class Subscription {
     return this;
   }
 
-  /** How many listener calls run at a time, from 1 to 256. Default: the subscriber's {@code connections} option if that is a number, or 16. */
+  /** How many listener calls run at a time, 1 to 10,000. Default: the subscriber's {@code connections} option if that is a number, or 16. */
   public Subscription setConcurrency(int calls) {
-    if (calls < 1 || calls > 256) {
-      throw new IllegalArgumentException("the concurrency is 1 to 256, not " + calls);
+    if (calls < 1 || calls > Dispatcher.MAX_CONCURRENCY) {
+      throw new IllegalArgumentException("the concurrency is 1 to " + Dispatcher.MAX_CONCURRENCY + ", not " + calls);
     }
     concurrency = calls;
     concurrencyIsDefault = false;
@@ -180,14 +180,14 @@ public final class Subscription {
   }
 
   /** {@code queueId} is null in the first registration. */
-  void writeRegistration(Encoder out, int maxConcurrency, String queueId) throws TException {
+  void writeRegistration(Encoder out, int connections, String queueId) throws TException {
     out.string(FieldIds.REGISTRATION_SUBSCRIBER, name)
         .string(FieldIds.REGISTRATION_ADDRESS, "")
         .binaries(FieldIds.REGISTRATION_TOPICS, topics)
         .i16s(FieldIds.REGISTRATION_PARTITIONS, partitions)
         .string(FieldIds.REGISTRATION_START_POSITION, start)
         .mapByPartition(FieldIds.REGISTRATION_PARTITION_START_POSITIONS, partitionStarts)
-        .string(FieldIds.REGISTRATION_CONNECTIONS, Integer.toString(Math.min(concurrency, maxConcurrency)))
+        .string(FieldIds.REGISTRATION_CONNECTIONS, Integer.toString(connections))
         .bool(FieldIds.REGISTRATION_CONNECTIONS_IS_DEFAULT, concurrencyIsDefault)
         .string(FieldIds.REGISTRATION_QUEUE_ID, queueId)
         .string(FieldIds.REGISTRATION_MAIN_WORKER_ID, mainWorkerId)

@@ -86,7 +86,7 @@ public final class TaskPolicy {
   }
 
   /**
-   * Gives the task 1 to 256 slots of its own in each worker, in addition to the worker's concurrency and the client's listener threads.
+   * Gives the task 1 to 10,000 slots of its own in each worker, in addition to the worker's concurrency and the client's listener threads.
    * Its jobs run only in these slots, and no other job does.
    */
   public TaskPolicy withSlots(int count) {

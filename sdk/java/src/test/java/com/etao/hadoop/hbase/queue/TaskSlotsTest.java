@@ -33,7 +33,7 @@ class TaskSlotsTest {
   @Test
   void slotsOutOfRangeAreRefused() {
     assertThrows(IllegalArgumentException.class, () -> new TaskPolicy().withSlots(0));
-    assertThrows(IllegalArgumentException.class, () -> new TaskPolicy().withSlots(257));
+    assertThrows(IllegalArgumentException.class, () -> new TaskPolicy().withSlots(10_001));
   }
 
   @Test
