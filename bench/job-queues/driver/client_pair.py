@@ -46,7 +46,7 @@ class Run(NamedTuple):
 class ClientPair:
     def __init__(self, system: System, url: str, processes: Processes, *, starts_worker: bool = True) -> None:
         self._system = system
-        self._url = url
+        self.url = url
         self._processes = processes
         self._report = report_of(system, processes)
         self._report_offset = 0
@@ -55,7 +55,7 @@ class ClientPair:
             self.start_worker()
 
     def start_worker(self) -> None:
-        self.worker = start_client(self._system, self._url, self._processes, is_producer=False)
+        self.worker = start_client(self._system, self.url, self._processes, is_producer=False)
 
     def run(self, load: Load, *, pauses_worker: bool = False) -> Times:
         """Returns when every job has finished. A paused worker takes no CPU from the producer, and runs the jobs afterwards."""

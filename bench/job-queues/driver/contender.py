@@ -15,7 +15,9 @@ TRIAL_JOBS = 200
 class Contender:
     def __init__(self, clients: ClientPair, servers: list[Process], scale: float) -> None:
         self.clients = clients
-        self._parts = {"server": servers, "producer": [clients.producer.process], "worker": [clients.worker]}
+        # The database's time is also a part of the server's.
+        database = [server for server in servers if server.name == "postgres"]
+        self._parts = {"server": servers, "database": database, "producer": [clients.producer.process], "worker": [clients.worker]}
         self._scale = scale
         self._jobs_per_second: dict[Case, float] = {}
 

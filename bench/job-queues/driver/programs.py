@@ -46,7 +46,7 @@ def start_client(system: System, url: str, processes: Processes, *, is_producer:
     command = system.program.command
     if is_producer:
         return processes.start(f"{system.name}-producer", [*command, "produce"], environment=environment, piped=True)
-    return processes.start(f"{system.name}-worker", [*command, "work"], environment=environment)
+    return processes.start(f"{system.name}-worker", [*(system.program.worker_command or command), "work"], environment=environment)
 
 
 class Producer:

@@ -17,7 +17,8 @@ from systems import System
 class Rounds:
     """All processes stay alive between rounds, and are idle outside their turns."""
 
-    def __init__(self, processes: Processes, scale: float) -> None:
+    def __init__(self, processes: Processes, scale: float, contender_type: type[Contender] = Contender) -> None:
+        self._contender_type = contender_type
         self._processes = processes
         self._scale = scale
         self._servers = Servers(processes)
@@ -35,7 +36,7 @@ class Rounds:
                 command = [os.environ["HQUEUE_BIN"], "set_subscriber", "jobs", "tasks", "--history", "none", "--connect", url]
                 self._processes.run(f"{system.name}-option", command)
             self.results.clients[system.name] = clients.producer.version
-            self._contenders[system.name] = Contender(clients, self._servers.behind[url], self._scale)
+            self._contenders[system.name] = self._contender_type(clients, self._servers.behind[url], self._scale)
 
     def warm_up(self, cases: list[Case]) -> None:
         for name, contender in list(self._contenders.items()):

@@ -14,9 +14,12 @@ class Program:
     command: tuple[str, ...]
     needs: tuple[str, ...] = ()
     """Arguments of the script `install`."""
+    worker_command: tuple[str, ...] = ()
+    """Set if the worker is another program than the producer."""
 
     def with_variable(self, name: str, value: int | str) -> "Program":
-        return replace(self, command=("env", f"{name}={value}", *self.command))
+        prefix = ("env", f"{name}={value}")
+        return replace(self, command=prefix + self.command, worker_command=self.worker_command and prefix + self.worker_command)
 
 
 @dataclass(frozen=True)
