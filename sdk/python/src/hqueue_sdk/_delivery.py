@@ -21,19 +21,6 @@ _BATCH_BYTES = 1 << 20
 class Batch:
     """Encoded messages for one partition. They are sent in one part, unless the broker finds one of them too large."""
 
-    part = slice(0, None)
-    """The messages that share a sequence number. Those before it are finished."""
-    fields = b""
-    """The request's fields after its messages. They make a repeat safe, so they never change once a part has them."""
-    is_numbered = True
-    """Otherwise, it is one message with an idempotency key."""
-    can_share_call = True
-    maybe_stored = False
-    is_probing = False
-    """Whether only the part's first message is sent, to learn whether an earlier try of the part was stored."""
-    is_probe_uncertain = False
-    is_done = False
-
     def __init__(self, partition: int) -> None:
         self.partition = partition
         self.messages: list[bytes] = []
@@ -46,17 +33,20 @@ class Batch:
         self.created = time.monotonic()
         self.wakers: list[Action] = []
         self.callbacks: list[Action] = []
+        self.is_numbered = True
+        """Otherwise, it is one message with an idempotency key."""
+        self.can_share_call = True
+        self.is_done = False
+        self.start_part(slice(0, None))
 
-    @property
-    def sent(self) -> slice:
-        """The messages of the next request."""
-        return slice(self.part.start, self.part.start + 1) if self.is_probing else self.part
-
-    def start_part(self, start: int, limit: int) -> None:
-        self.part = slice(start, start + limit)
+    def start_part(self, part: slice) -> None:
+        self.part = part
+        """The messages that share a sequence number. Those before it are finished."""
+        self.sent = part
+        """The messages of the next request. A probe has only the part's first, to learn whether an earlier try of the part was stored."""
         self.fields = b""
+        """The request's fields after its messages. They make a repeat safe, so they never change once a part has them."""
         self.maybe_stored = False
-        self.is_probing = False
         self.is_probe_uncertain = False
 
     def clear(self) -> None:

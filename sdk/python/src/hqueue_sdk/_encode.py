@@ -65,6 +65,7 @@ def nested(field: int, *fields: bytes) -> bytes:
     return b"".join((_field(STRUCT, field), *fields, STOP))
 
 
+@functools.lru_cache(maxsize=1024)
 def sequence_head(field: int, kind: int, count: int) -> bytes:
     return _field(LIST, field) + bytes([kind]) + length(count)
 

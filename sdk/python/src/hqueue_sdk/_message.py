@@ -1,5 +1,6 @@
 """Messages, their ids, and positions in a partition."""
 
+import functools
 import json
 import re
 import time
@@ -165,6 +166,7 @@ def with_key(headers: Mapping[str, Data] | None, key: Data | None) -> dict[str, 
     return merged
 
 
+@functools.lru_cache(maxsize=16384)
 def key_hash(key: bytes) -> int:
     """64-bit FNV-1a, by which brokers assign keys to partitions."""
     result = 0xCBF29CE484222325

@@ -9,7 +9,7 @@ from . import _decode, _encode, _fields
 from ._brokers import Brokers
 from ._encode import BOOL, I64, STRUCT
 from ._message import Data, Receipt, ReplacingReceipt
-from ._put import PUBLISHED, due_ms
+from ._put import PUBLISHED, due_fields, due_ms
 
 IfPending = Literal["replace", "keep"]
 
@@ -53,8 +53,7 @@ def encode(
         _fields.PUBLISH_NAMED_ARGS_REQUEST,
         _encode.sequence(_fields.PUBLISH_REQUEST_MESSAGES, STRUCT, [_encode.message(topic, value, headers)]),
         _encode.string(_fields.PUBLISH_REQUEST_KEY, key),
-        _encode.number(_fields.PUBLISH_REQUEST_DELIVER_AT_MS, I64, deliver_at_ms),
-        _encode.number(_fields.PUBLISH_REQUEST_DELAY_MS, I64, delay_ms),
+        due_fields(delay_ms, deliver_at_ms),
     )
     return b"".join((_encode.string(_fields.PUBLISH_NAMED_ARGS_QUEUE_NAME, queue), request, encoded_naming))
 

@@ -184,7 +184,7 @@ class Publisher:
     def _refused(self, call: Call, lane: Lane, batch: Batch, error: Error) -> bool:
         """Fails or splits the batch, or returns True to repeat it."""
         batch.maybe_stored |= error.maybe_stored
-        batch.is_probe_uncertain |= batch.is_probing and error.maybe_stored
+        batch.is_probe_uncertain |= batch.sent is not batch.part and error.maybe_stored
         if self._routes.should_retry(call.target, error):
             lane.is_failing = True
             error.retryable = True
@@ -196,7 +196,7 @@ class Publisher:
             self._fail(lane, batch, error)
         elif (count := len(batch.messages[batch.part])) > 1:
             # Only the broker knows its limits. Halving finds a part that fits, or the message that exceeds them.
-            batch.start_part(batch.part.start, count // 2)
+            batch.start_part(slice(batch.part.start, batch.part.start + count // 2))
         else:
             self._fail(lane, batch, error, 1 if has_code(error, *self._refusals_of_one) else None)
         return False
@@ -210,11 +210,11 @@ class Publisher:
         senders = batch.senders[batch.part]
         if len(senders) == 1 or batch.is_probe_uncertain:
             self._fail(lane, batch, error, len(senders))
-        elif batch.is_probing:
+            return
+        if batch.sent is not batch.part:
             batch.part = slice(batch.part.start + 1, batch.part.stop)
             self._on_result(batch, senders[:1], copy_error(error, maybe_stored=True))
-        else:
-            batch.is_probing = True
+        batch.sent = slice(batch.part.start, batch.part.start + 1)
 
     async def _retry(self, call: Call, lane: Lane, error: Error) -> None:
         await self._prepare_retry(call, lane, error)
@@ -236,7 +236,7 @@ class Publisher:
     def _advance(self, lane: Lane, batch: Batch, senders: list[Any], result: Result, next_limit: int) -> None:
         finished = batch.part.start + len(senders)
         if finished < len(batch.messages):
-            batch.start_part(finished, next_limit)
+            batch.start_part(slice(finished, finished + next_limit))
         else:
             lane.batches.remove(batch)
             batch.clear()

@@ -4,6 +4,7 @@ import functools
 import struct
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
+from types import NoneType
 from typing import Any, TypeVar
 
 from . import _decode, _encode, _fields, _runtime
@@ -63,9 +64,7 @@ def encode(
             raise ValueError("the idempotency key is empty")
         parts.append(_encode.string(_fields.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotency_key))
     if delay is not None or deliver_at is not None:
-        delay_ms, deliver_at_ms = due_ms(delay, deliver_at)
-        parts.append(_encode.number(_fields.PUBLISH_REQUEST_DELIVER_AT_MS, I64, deliver_at_ms))
-        parts.append(_encode.number(_fields.PUBLISH_REQUEST_DELAY_MS, I64, delay_ms))
+        parts.append(due_fields(*due_ms(delay, deliver_at)))
     parts.append(STOP)
     return b"".join(parts)
 
@@ -73,9 +72,16 @@ def encode(
 def due_ms(delay: float | timedelta | None, deliver_at: datetime | None) -> tuple[int | None, int | None]:
     """Returns both arguments in milliseconds."""
     seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-    if not isinstance(seconds, int | float | None) or not isinstance(deliver_at, datetime | None):
+    if not isinstance(seconds, (int, float, NoneType)) or not isinstance(deliver_at, (datetime, NoneType)):
         raise TypeError("delay must be seconds or a timedelta, and deliver_at a datetime")
     return None if seconds is None else round(seconds * 1000), None if deliver_at is None else epoch_ms(deliver_at)
+
+
+@functools.lru_cache(maxsize=1024)
+def due_fields(delay_ms: int | None, deliver_at_ms: int | None) -> bytes:
+    """Leaves out zero, which a broker takes as absent."""
+    deliver_at = _encode.number(_fields.PUBLISH_REQUEST_DELIVER_AT_MS, I64, deliver_at_ms or None)
+    return deliver_at + _encode.number(_fields.PUBLISH_REQUEST_DELAY_MS, I64, delay_ms or None)
 
 
 def _receipt(result: _decode.Published) -> Receipt:

@@ -62,8 +62,8 @@ class Routes:
         """An idle producer gets no replies, so it would not notice that the queue has grown or was created again."""
         return time.monotonic() >= self._count_expires
 
-    def needs_lookup(self, needs_count: bool) -> bool:
-        return time.monotonic() >= self._names_expire or (needs_count and self.needs_recount)
+    def needs_lookup(self) -> bool:
+        return time.monotonic() >= self._names_expire
 
     def expire(self) -> None:
         self._names_expire = 0

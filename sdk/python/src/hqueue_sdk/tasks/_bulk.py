@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterable, Callable, Iterable, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from .. import _runtime
 from .._errors import Error
@@ -10,7 +11,6 @@ from .._threads import Waiter
 from . import _outbox
 from ._entry import MAX_BYTES, MAX_JOBS, Caller, Entry, not_sent
 from ._outlet import Outlet
-from ._request import Request
 from ._sender import Sender
 from ._task import PreparedJob
 
@@ -43,7 +43,8 @@ class _Chunk:
     def __init__(self, start: int) -> None:
         self.start = start
         self.jobs: list[PreparedJob] = []
-        self.entries: list[Entry] = []
+        self.entries: dict[int, Entry] = {}
+        """By the job's position in the chunk."""
         self.rows: list[_outbox.Row] = []
         """The jobs of a transaction have these instead of entries."""
         self._size = 0
@@ -56,15 +57,17 @@ class _Chunk:
         if self.jobs and (is_full or job._request.transaction is not self.jobs[0]._request.transaction):
             return False
         if isinstance(encoded, Entry):
-            key = None if encoded.is_delayed else encoded.hash
-            if key is not None and self._is_idempotent.setdefault(key, encoded.is_idempotent) != encoded.is_idempotent:
+            if encoded.order is not None and self._is_idempotent.setdefault(encoded.order, encoded.is_idempotent) != encoded.is_idempotent:
                 return False
-            self.entries.append(encoded)
+            self.entries[len(self.jobs)] = encoded
         else:
             self.rows.append(encoded)
         self.jobs.append(job)
         self._size += size
         return True
+
+    def failure(self, position: int, error: Exception) -> FailedJob:
+        return FailedJob(self.start + position, self.jobs[position], error)
 
 
 def enqueue(outlet: Outlet, jobs: Iterable[PreparedJob]) -> int:
@@ -92,9 +95,8 @@ class _Bulk:
         """Any other iterable may commit or roll back between two jobs, so a job in a transaction is written before the next is read."""
         self._taken = 0
         self._filling = _Chunk(0)
-        self._sent = _Chunk(0)
         self._caller: Caller | None = None
-        self._done: Waiter | asyncio.Future[None]
+        self._in_flight: tuple[_Chunk, Waiter | asyncio.Future[None]] | None = None
         self._failed: list[FailedJob] = []
 
     async def run(self, jobs: Iterable[PreparedJob] | AsyncIterable[PreparedJob]) -> int:
@@ -126,90 +128,81 @@ class _Bulk:
                 break
             except Exception as error:  # noqa: BLE001 - it becomes the cause of the call's error
                 return error
-            await self._add(job)
             self._taken += 1
+            try:
+                encoded = self._encode(job)
+            except (TypeError, ValueError, OverflowError) as error:
+                await self._flush()
+                self._failed.append(FailedJob(self._taken - 1, job, error))
+                break
+            if encoded is None:
+                await self._flush()
+                self._filling.jobs.append(job)
+                await self._advance()
+            elif not self._filling.offer(job, encoded):
+                await self._advance()
+                self._filling.offer(job, encoded)
         return None
 
-    async def _add(self, job: PreparedJob) -> None:
-        try:
-            if not isinstance(job, PreparedJob):
-                raise TypeError(f"expected the result of a task's job(), not {type(job).__name__}")
-            if job._outlet is not self._outlet:
-                raise ValueError(f"the task {job.task} belongs to another Tasks object")
-            entry = self._encode(job._request)
-        except (TypeError, ValueError, OverflowError) as error:
-            await self._flush()
-            self._failed.append(FailedJob(self._taken, job, error))
-            return
-        if entry is None:
-            await self._flush()
-            await self._put_alone(job)
-            self._filling.start += 1
-        elif not self._filling.offer(job, entry):
-            await self._advance()
-            self._filling.offer(job, entry)
-
-    def _encode(self, request: Request) -> Entry | _outbox.Row | None:
+    def _encode(self, job: PreparedJob) -> Entry | _outbox.Row | None:
         """Returns None for a job that cannot join a chunk."""
+        if not isinstance(job, PreparedJob):
+            raise TypeError(f"expected the result of a task's job(), not {type(job).__name__}")
+        if job._outlet is not self._outlet:
+            raise ValueError(f"the task {job.task} belongs to another Tasks object")
+        request = job._request
         if not isinstance(self._target, Sender):
             return None
-        if request.can_share_call:
+        if request.transaction is None and not request.has_naming:
             return Entry(request)
         return _outbox.parameters(self._target.name, request) if self._is_listed and request.transaction is not None else None
 
-    async def _put_alone(self, job: PreparedJob) -> None:
-        try:
-            if self._failed:
-                raise not_sent()
-            if self._is_blocking:
-                self._target.put(job._request)
-            else:
-                await self._target.aput(job._request)
-        except Exception as error:  # noqa: BLE001 - each database driver has its own errors
-            self._failed.append(FailedJob(self._taken, job, error))
-
     async def _flush(self) -> None:
-        while self._filling.jobs or self._sent.jobs:
+        while self._filling.jobs or self._in_flight:
             await self._advance()
 
     async def _advance(self) -> None:
         """Waits for the chunk in flight, and then sends the next one unless a job has failed."""
-        if self._caller is not None:
-            if isinstance(self._done, Waiter):
-                self._done.wait()
+        if self._in_flight:
+            sent, done = self._in_flight
+            if isinstance(done, Waiter):
+                done.wait()
             else:
-                await self._done
-            self._caller = None
-        for offset, entry in enumerate(self._sent.entries):
-            if entry.outcome is None or isinstance(entry.outcome, Error):
-                self._failed.append(FailedJob(self._sent.start + offset, self._sent.jobs[offset], entry.outcome or not_sent()))
-        self._sent = self._filling
-        self._filling = _Chunk(self._taken)
-        if self._sent.rows:
-            await self._write(self._sent)
-        elif self._sent.jobs and not self._failed:
-            self._ship()
+                await done
+            self._in_flight = None
+            self._failed += [sent.failure(at, entry.outcome) for at, entry in sent.entries.items() if isinstance(entry.outcome, Error)]
+        chunk = self._filling
+        self._filling = _Chunk(chunk.start + len(chunk.jobs))
+        if chunk.entries and not self._failed:
+            self._ship(chunk)
+        elif chunk.jobs:
+            await self._write(chunk)
 
     async def _write(self, chunk: _Chunk) -> None:
-        assert isinstance(self._target, Sender)
-        transaction = chunk.jobs[0]._request.transaction
+        """Stores the rows of a transaction, or a lone job, from the caller's thread."""
+        request = chunk.jobs[0]._request
+        target: Any = self._target
+        arguments: tuple[object, ...] = (request,)
+        if chunk.rows:
+            target = target.outbox
+            arguments = (request.transaction, chunk.rows)
         try:
             if self._failed:
                 raise not_sent()
             if self._is_blocking:
-                self._target.outbox.put(transaction, chunk.rows)
+                target.put(*arguments)
             else:
-                await self._target.outbox.aput(transaction, chunk.rows)
+                await target.aput(*arguments)
         except Exception as error:  # noqa: BLE001 - each database driver has its own errors
-            self._failed += [FailedJob(index, job, error) for index, job in enumerate(chunk.jobs, chunk.start)]
+            self._failed += [chunk.failure(at, error) for at in range(len(chunk.jobs))]
 
-    def _ship(self) -> None:
+    def _ship(self, chunk: _Chunk) -> None:
         assert isinstance(self._target, Sender)
         _runtime.check_can_wait()
-        self._done = Waiter() if self._is_blocking else asyncio.get_running_loop().create_future()
-        self._caller = Caller(self._sent.entries)
-        self._caller.wake = self._done.wake if isinstance(self._done, Waiter) else _runtime.waker(self._done)
-        self._target.destination.submit(self._caller)
+        done = Waiter() if self._is_blocking else asyncio.get_running_loop().create_future()
+        self._in_flight = (chunk, done)
+        self._caller = Caller(list(chunk.entries.values()))
+        self._target.destination.submit(self._caller, done.wake if isinstance(done, Waiter) else _runtime.waker(done))
 
 
 def _is_retryable(error: Exception) -> bool:

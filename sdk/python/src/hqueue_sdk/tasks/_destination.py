@@ -17,7 +17,7 @@ from .._delivery import Batch
 from .._message import Receipt
 from .._publish_call import Numbering
 from .._routes import Routes
-from .._threads import Waiter
+from .._threads import Action, Waiter
 from ._entry import MAX_JOBS, Caller, Entry, wake_callers
 from ._job_publisher import JobCall, JobPublisher
 from ._request import Request
@@ -26,6 +26,7 @@ MIN_TIMEOUT_SECONDS = 1
 """A healthy broker needs time to sync a put, even if the application wants no retries."""
 _TURN_SECONDS = 0.05
 """How long jobs wait for the first try before theirs. A sync takes less, so that one is probably waiting for a partition that is down."""
+_IGNORE_EMPTY = contextlib.suppress(Empty, IndexError)
 
 
 class Destination(_runtime.ForkAware):
@@ -43,11 +44,13 @@ class Destination(_runtime.ForkAware):
         self.publisher = JobPublisher(self._routes, self._spec, self.retry_for, self.time_limit)
         self._waiting: deque[Caller] = deque()
         self._latest: JobCall | None = None
+        self._waking: asyncio.AbstractEventLoop | None = None
 
     async def create(self) -> None:
         await _create.ensure(self.brokers, self._queue, self._spec)
 
-    def submit(self, caller: Caller) -> None:
+    def submit(self, caller: Caller, wake: Action) -> None:
+        caller.wake = wake
         self.publisher.inbox.append(caller)
         self.publisher.wake()
 
@@ -60,8 +63,7 @@ class Destination(_runtime.ForkAware):
                 self._lead_or_follow(caller, entry)
             else:
                 waiter = Waiter()
-                caller.wake = waiter.wake
-                self.submit(caller)
+                self.submit(caller, waiter.wake)
                 waiter.wait()
         finally:
             caller.has_left = True
@@ -75,19 +77,25 @@ class Destination(_runtime.ForkAware):
         caller.future = running.create_future()
         try:
             self.publisher.inbox.append(caller)
-            # The coroutines that are ready to run can still join.
-            running.call_soon(self.publisher.wake)
+            if self._waking is not running:
+                # The coroutines that are ready to run can still join.
+                running.call_soon(self._wake)
+                self._waking = running
             await caller.future
         finally:
             caller.has_left = True
         return entry.result()
+
+    def _wake(self) -> None:
+        self._waking = None
+        self.publisher.wake()
 
     def _lead_or_follow(self, caller: Caller, entry: Entry) -> None:
         wakeups: SimpleQueue[None] = SimpleQueue()
         caller.wake = functools.partial(wakeups.put, None)
         self._waiting.append(caller)
         if self._latest is not None:
-            with contextlib.suppress(Empty):
+            with _IGNORE_EMPTY:
                 wakeups.get(timeout=_TURN_SECONDS)
         while self._waiting and not caller.has_leader:
             self._lead(caller)
@@ -104,7 +112,7 @@ class Destination(_runtime.ForkAware):
         try:
             self._latest = call
             # No Python code runs during the move, so no job is lost if a signal handler raises. Another thread may take some of them.
-            with contextlib.suppress(IndexError):
+            with _IGNORE_EMPTY:
                 callers.extend(map(deque.popleft, itertools.repeat(self._waiting, min(len(self._waiting), MAX_JOBS))))
             for caller in callers:
                 caller.has_leader = True
@@ -121,20 +129,19 @@ class Destination(_runtime.ForkAware):
             if self._latest is call:
                 self._latest = None
                 if self._waiting:
-                    with contextlib.suppress(IndexError):
+                    with _IGNORE_EMPTY:
                         wake_callers([self._waiting[0]])
 
     def _fill(self, call: JobCall, callers: list[Caller], numbering: Numbering) -> bool:
         """Returns whether the jobs fit into one call for an owner that is up."""
         routes = self._routes
-        is_count_old = routes.needs_recount
-        if routes.needs_lookup(needs_count=False):
+        if routes.needs_lookup():
             return False
         anywhere = routes.choose_partition()
         batches: dict[Entry | int, Batch] = {}
         for caller in callers:
             [entry] = caller.entries
-            if caller.has_left or (entry.needs_count and is_count_old):
+            if caller.has_left or (entry.needs_count and routes.needs_recount):
                 return False
             partition = anywhere if entry.hash is None else entry.hash % routes.partitions
             if entry.fields or partition not in batches:

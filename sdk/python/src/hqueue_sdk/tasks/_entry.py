@@ -8,12 +8,12 @@ from collections.abc import Iterable, Sequence
 
 from .. import _encode, _fields, _put
 from .._delivery import Batch
-from .._encode import BOOL, I64, STOP, length
+from .._encode import BOOL, STOP, STRING, length
 from .._errors import Error
 from .._message import Receipt, key_hash, to_bytes
 from .._publish_call import Result, partition_field
 from .._threads import Action
-from ._request import NO_KEY, Request, draw_key, invent_key
+from ._request import NO_KEY, Request, draw_key
 
 MAX_JOBS = 1000
 MAX_BYTES = 1 << 20
@@ -21,64 +21,53 @@ MAX_BYTES = 1 << 20
 _MAX_JOB_BYTES = _encode.MAX_REQUEST_BYTES - 1024
 """This leaves room for the rest of the call."""
 _NO_KEY = NO_KEY.encode()
-_BEFORE_INVENTED_KEY = _encode.message_tail(invent_key(), None)[0].partition(_NO_KEY)[0]
+_BEFORE_KEY = _encode.message_tail(_NO_KEY, None)[0].removesuffix(length(len(_NO_KEY)) + _NO_KEY + STOP)
+_KEY = _encode.field_head(STRING, _fields.PUBLISH_REQUEST_KEY)
+_IDEMPOTENCY_KEY = _encode.field_head(STRING, _fields.PUBLISH_REQUEST_IDEMPOTENCY_KEY)
 _ORDERED_BY_KEY = _encode.number(_fields.PUBLISH_REQUEST_ORDERED_BY_KEY, BOOL, True)
 
 
 class Entry:
     """It is created on the caller's thread, because a mapping or a time zone may run application code."""
 
-    hash: int | None = None
-    """The hash of the key, or None if any partition will do."""
-    fields = b""
-    """The options of a delayed or idempotent job, which needs a request of its own. Other jobs join numbered batches."""
-    is_delayed = False
-    is_idempotent = False
-    """Whether the caller has given an idempotency key."""
-    needs_count = False
-    """Whether the client places it by its key."""
-    is_rechecked = False
-    """Whether the queue was looked up again because the job was refused."""
     caller: "Caller"
-    batch: Batch | None = None
-    last_error: Error | None = None
-    outcome: Result | None = None
-    index = 0
-    """Its position in the outcome's ids."""
 
     def __init__(self, request: Request) -> None:
+        self.is_idempotent = request.idempotency_key is not None
         key = to_bytes(request.key) if request.key else b""
-        value = request.value
-        due = b"" if request.delay is None and request.deliver_at is None else _due_fields(request)
+        due = b"" if request.delay is None and request.deliver_at is None else _put.due_fields(*_put.due_ms(request.delay, request.deliver_at))
+        unique = draw_key() if due else b""
         if request.idempotency_key is not None:
             request.check_combination()
             unique = to_bytes(request.idempotency_key)
             key = key or _NO_KEY + hashlib.sha256(unique).hexdigest()[:32].encode()
-            self.is_idempotent = True
-            self.fields = _own_fields(key, unique) + due
-        elif due:
-            unique = draw_key().encode()
-            self.fields = _own_fields(key or unique, unique) + due
-        if self.fields:
-            self.is_delayed = bool(due)
-            tail = _encode.message_tail(None, request.headers)[0] if request.headers else STOP
-            hashed: int | None = key_hash(key)
-        elif request.headers:
-            tail, hashed = _encode.message_tail(key or draw_key(), request.headers)
-        elif key:
-            tail, hashed = _encode.key_tail(key)
+        self.hash = key_hash(key) if key and (self.is_idempotent or not key.startswith(_NO_KEY)) else None
+        """The hash of the key, or None if any partition will do."""
+        self.order = None if due else self.hash
+        """Jobs that have the same one are stored in order."""
+        self.needs_count = self.hash is not None and not unique
+        """Whether the client places it by its key."""
+        key = key or unique or draw_key()
+        self.fields = b""
+        """The options of a delayed or idempotent job, which needs a request of its own. Other jobs join numbered batches."""
+        if unique:
+            self.fields = b"".join((_KEY, length(len(key)), key, _IDEMPOTENCY_KEY, length(len(unique)), unique, _ORDERED_BY_KEY, due))
+        if request.headers:
+            tail = _encode.message_tail(None if unique else key, request.headers)[0]
         else:
-            tail = _BEFORE_INVENTED_KEY + draw_key().encode() + STOP
-            hashed = None
-        if key and (self.is_idempotent or not key.startswith(_NO_KEY)):
-            self.hash = hashed
-            self.needs_count = not self.fields
-        self.message = b"".join((_encode.message_head(request.task), length(len(value)), value, tail))
+            tail = STOP if unique else _BEFORE_KEY + length(len(key)) + key + STOP
+        self.message = b"".join((_encode.message_head(request.task), length(len(request.value)), request.value, tail))
         self.size = len(self.message) + len(self.fields)
         if self.size > _MAX_JOB_BYTES:
             raise ValueError(f"a job of {self.size} bytes exceeds the limit of {_MAX_JOB_BYTES}")
+        self.is_rechecked = False
+        """Whether the queue was looked up again because the job was refused."""
+        self.batch: Batch | None = None
+        self.last_error: Error | None = None
+        self.outcome: Result | None = None
+        self.index = 0
+        """Its position in the outcome's ids."""
 
-    @property
     def is_withdrawn(self) -> bool:
         return self.outcome is not None or self.caller.has_left
 
@@ -118,18 +107,17 @@ class Entry:
 class Caller:
     """Waits for one job, or for a chunk of `enqueue_many`, until each has an outcome."""
 
-    has_left = False
-    """Whether its unsent jobs are withdrawn, because it has stopped waiting."""
-    has_failed = False
-    has_leader = False
-    """Whether an application's thread has taken its job for a first try."""
-    wake: Action | None = None
-    future: asyncio.Future[None] | None = None
-
     def __init__(self, entries: Sequence[Entry]) -> None:
         self.entries = entries
         self.unfinished = len(entries)
         self.started = time.monotonic()
+        self.has_left = False
+        """Whether its unsent jobs are withdrawn, because it has stopped waiting."""
+        self.has_failed = False
+        self.has_leader = False
+        """Whether an application's thread has taken its job for a first try."""
+        self.wake: Action | None = None
+        self.future: asyncio.Future[None] | None = None
         for entry in entries:
             entry.caller = self
 
@@ -138,17 +126,6 @@ def not_sent() -> Error:
     error = Error("the job was given up, because another one has failed")
     error.retryable = True
     return error
-
-
-def _due_fields(request: Request) -> bytes:
-    delay_ms, deliver_at_ms = _put.due_ms(request.delay, request.deliver_at)
-    deliver_at = _encode.number(_fields.PUBLISH_REQUEST_DELIVER_AT_MS, I64, deliver_at_ms or None)
-    return deliver_at + _encode.number(_fields.PUBLISH_REQUEST_DELAY_MS, I64, delay_ms or None)
-
-
-def _own_fields(key: bytes, idempotency_key: bytes) -> bytes:
-    unique = _encode.string(_fields.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotency_key)
-    return _encode.string(_fields.PUBLISH_REQUEST_KEY, key) + unique + _ORDERED_BY_KEY
 
 
 def wake_callers(callers: Iterable[Caller]) -> None:

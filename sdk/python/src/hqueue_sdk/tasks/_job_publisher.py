@@ -33,7 +33,7 @@ class JobCall(Call):
 
     def check_wanted(self) -> None:
         for batch in self.batches:
-            withdrawn = [entry.is_withdrawn for entry in batch.senders[batch.part]]
+            withdrawn = map(Entry.is_withdrawn, batch.senders[batch.part])
             if all(withdrawn) if batch.maybe_stored else any(withdrawn):
                 raise _WithdrawnError
 
@@ -105,7 +105,7 @@ class JobPublisher(Publisher):
                 del self._adopted[numbering]
                 self.numberings.append(numbering)
         if self._unplaced and self._lookup is None:
-            if self._routes.needs_lookup(any(entry.needs_count for entry in self._unplaced)):
+            if self._routes.needs_lookup() or (self._routes.needs_recount and any(entry.needs_count for entry in self._unplaced)):
                 self._lookup = self._spawn(self._look_up())
             else:
                 self._place()
@@ -123,9 +123,8 @@ class JobPublisher(Publisher):
         return NetworkError(f"{self._routes.brokers.preferred}: no reply within {self._time_limit:g} s")
 
     async def _look_up(self) -> None:
-        pauses = _runtime.backoffs()
         patience = Patience()
-        while True:
+        for pause in _runtime.backoffs():
             patience.repeatable_until = time.monotonic() + self._retry_for
             try:
                 if not await within(self._time_limit, self._count_or_create(patience)):
@@ -136,7 +135,7 @@ class JobPublisher(Publisher):
             self._unplaced = [entry for entry in self._unplaced if entry.outcome is None]
             if not self._unplaced:
                 break
-            await asyncio.sleep(next(pauses))
+            await asyncio.sleep(pause)
         self._lookup = None
         self._place()
         self.dispatch()
@@ -158,13 +157,13 @@ class JobPublisher(Publisher):
         if all(lane.batches[0].is_numbered for lane in lanes) and not any(entry.is_idempotent for entry in entries):
             return entries
         placed = (entry for lane in lanes for batch in lane.batches for entry in batch.senders)
-        is_idempotent = {entry.hash: entry.is_idempotent for entry in placed if entry.outcome is None and not entry.is_delayed}
+        is_idempotent = {entry.order: entry.is_idempotent for entry in placed if entry.outcome is None}
         held: set[int | None] = set()
         placeable = []
         for entry in entries:
-            is_ordered = entry.hash is not None and not entry.is_delayed and not entry.is_withdrawn
-            if is_ordered and (entry.hash in held or is_idempotent.setdefault(entry.hash, entry.is_idempotent) != entry.is_idempotent):
-                held.add(entry.hash)
+            is_ordered = entry.order is not None and not entry.is_withdrawn()
+            if is_ordered and (entry.order in held or is_idempotent.setdefault(entry.order, entry.is_idempotent) != entry.is_idempotent):
+                held.add(entry.order)
                 self._unplaced.append(entry)
             else:
                 placeable.append(entry)
@@ -178,7 +177,7 @@ class JobPublisher(Publisher):
         anywhere = None
         for entry in entries:
             partition = None if entry.hash is None else entry.hash % count
-            if entry.is_withdrawn:
+            if entry.is_withdrawn():
                 self._finish([entry], not_sent())
             elif entry.fields:
                 if partition is None:
@@ -230,7 +229,7 @@ class JobPublisher(Publisher):
         pinned = {entry.hash for batch in lane.batches if batch.maybe_stored and not batch.is_numbered for entry in batch.senders} - {None}
         for batch in lane.batches:
             part = batch.senders[batch.part]
-            if (batch.maybe_stored or part[0].hash in pinned) and not all(entry.is_withdrawn for entry in part):
+            if (batch.maybe_stored or part[0].hash in pinned) and not all(entry.is_withdrawn() for entry in part):
                 staying.append(batch)
                 continue
             if batch.maybe_stored:

@@ -40,13 +40,13 @@ class _Keys(_runtime.ForkAware):
     """Draws a page of random bytes at a time, because each draw is a system call that hands the GIL to another thread."""
 
     def _reset(self) -> None:
-        self._drawn: Iterator[str] = iter(())
+        self._drawn: Iterator[bytes] = iter(())
 
-    def draw(self) -> str:
+    def draw(self) -> bytes:
         """A faster `invent_key`. The caller has to call `notice_fork` first."""
-        while (digits := next(self._drawn, None)) is None:
-            self._drawn = iter(os.urandom(4096).hex(" ", 16).split())
-        return NO_KEY + digits
+        while (key := next(self._drawn, None)) is None:
+            self._drawn = map(NO_KEY.encode().__add__, os.urandom(4096).hex(" ", 16).encode().split())
+        return key
 
 
 draw_key = _Keys().draw
@@ -83,10 +83,6 @@ class Request:
         return not (self.name is None and self.if_pending is None and self.cron is None and self.time_zone is None and self.every is None)
 
     @property
-    def can_share_call(self) -> bool:
-        return self.transaction is None and not self.has_naming
-
-    @property
     def is_schedule(self) -> bool:
         return self.cron is not None or self.every is not None
 
@@ -106,7 +102,7 @@ class Request:
 
     def check_combination(self) -> None:
         if self.idempotency_key is not None:
-            if not self.can_share_call:
+            if self.transaction is not None or self.has_naming:
                 raise ValueError("idempotency_key excludes a name, a schedule and a transaction")
             if not 1 <= len(to_bytes(self.idempotency_key)) <= 255:
                 raise ValueError("an idempotency key has 1 to 255 bytes")
