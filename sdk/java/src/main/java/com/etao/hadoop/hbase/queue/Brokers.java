@@ -116,12 +116,6 @@ final class Brokers implements AutoCloseable {
     }
   }
 
-  /** Like {@link #call} for publishMany, whose result has an outcome for each batch. */
-  void publish(PublishCall call) throws HQueueException {
-    tryInTurn(false, call.patienceMs(), connection -> connection.call(PublishCall.METHOD, call.arguments(), call::readOutcomes),
-        value -> call.sessionError());
-  }
-
   /** {@code errorIn} finds an error inside a result, or returns null. */
   <T> T tryInTurn(boolean isRepeatable, int patienceMs, Exchange<T> exchange, Function<T, HQueueException> errorIn) throws HQueueException {
     for (int attempt = 1;; attempt++) {

@@ -19,7 +19,7 @@ final class Callbacks {
   private static final ThreadLocal<Boolean> IS_INSIDE = ThreadLocal.withInitial(() -> false);
 
   private final Runnable onRoom;
-  private final Map<Short, Deque<Batch>> pending = new HashMap<>();
+  private final Map<Short, Deque<Batch<Delivery>>> pending = new HashMap<>();
   /** The partitions in {@code pending} that no thread is working on. */
   private final Deque<Short> ready = new ArrayDeque<>();
   private final Set<Thread> threads = new HashSet<>();
@@ -40,7 +40,7 @@ final class Callbacks {
   }
 
   /** The caller must have some thread call {@link #run} afterwards. */
-  synchronized void add(Batch batch) {
+  synchronized void add(Batch<Delivery> batch) {
     if (!pending.containsKey(batch.partition)) {
       pending.put(batch.partition, new ArrayDeque<>());
       ready.add(batch.partition);
@@ -51,9 +51,9 @@ final class Callbacks {
 
   void run() {
     IS_INSIDE.set(true);
-    for (Batch batch; (batch = take()) != null;) {
+    for (Batch<Delivery> batch; (batch = take()) != null;) {
       try {
-        for (Delivery delivery : batch.deliveries) {
+        for (Delivery delivery : batch.entries) {
           delivery.announce();
           completed.incrementAndGet();
         }
@@ -65,7 +65,7 @@ final class Callbacks {
     }
   }
 
-  private synchronized Batch take() {
+  private synchronized Batch<Delivery> take() {
     if (ready.isEmpty() || threads.size() == MAX_THREADS) {
       return null;
     }
@@ -74,11 +74,11 @@ final class Callbacks {
   }
 
   /** Returns whether the backlog was full. */
-  private synchronized boolean finish(Batch batch) {
+  private synchronized boolean finish(Batch<Delivery> batch) {
     boolean wasFull = isFull();
     threads.remove(Thread.currentThread());
     backlog -= batch.size();
-    Deque<Batch> rest = pending.get(batch.partition);
+    Deque<Batch<Delivery>> rest = pending.get(batch.partition);
     rest.remove();
     if (rest.isEmpty()) {
       pending.remove(batch.partition);
@@ -91,7 +91,7 @@ final class Callbacks {
 
   /** Waits for the callbacks of the batches that have been added, unless none returns for {@code stallMs}. */
   synchronized void await(long stallMs, long deadlineMs) throws InterruptedException {
-    List<Batch> newest = pending.values().stream().map(Deque::getLast).collect(Collectors.toList());
+    List<Batch<Delivery>> newest = pending.values().stream().map(Deque::getLast).collect(Collectors.toList());
     BooleanSupplier isDone = () -> newest.stream().noneMatch(batch -> pending.containsKey(batch.partition) && pending.get(batch.partition).contains(batch));
     long seen = -1;
     while (!isInside() && seen != completed.get() && Threads.nowMs() < deadlineMs && !isDone.getAsBoolean()) {

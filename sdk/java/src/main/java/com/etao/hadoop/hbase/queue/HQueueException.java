@@ -187,6 +187,10 @@ public final class HQueueException extends IOException {
     return error;
   }
 
+  HQueueException followedBy(HQueueException last) {
+    return last == this ? this : withMessage(getMessage() + "; then: " + last.getMessage());
+  }
+
   /** The same error, for a put that was never written. */
   HQueueException withoutEffect() {
     if (!mayHaveTakenEffect()) {

@@ -2,13 +2,8 @@ package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.Collections;
-import java.util.Deque;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
-import java.util.concurrent.ConcurrentLinkedDeque;
 
 /**
  * Stores the jobs of one queue. Unlike a {@link Producer}, it holds only jobs whose callers are waiting, so it has nothing to flush, log or
@@ -18,20 +13,19 @@ import java.util.concurrent.ConcurrentLinkedDeque;
  */
 public final class JobSender {
   /** A repeat at the end of the retry time still gets long enough for a healthy broker to answer. */
-  private static final int LEAST_PATIENCE_MS = 1000;
+  static final int LEAST_PATIENCE_MS = 1000;
 
   final HQueue queue;
-  final Placement placement = new Placement();
   private final int partitions;
   private final Duration ttl;
   private final int retryForMs;
-  /** The most recently used comes first, so that the broker has few producers to remember. */
-  private final Deque<Numbering> spareNumberings = new ConcurrentLinkedDeque<>();
-  /**
-   * A lane is a partition, or -1 for jobs without a key. It is in this map while a batch has its first try, and the jobs that arrive meanwhile
-   * form its next batch. Each has a waiting thread, which bounds them.
-   */
-  private final Map<Short, List<JobPut>> lanes = new HashMap<>();
+  private final Routes routes;
+  private final JobPublisher publisher;
+
+  /** One try of a call that is safe to repeat. */
+  public interface Try<T> {
+    T make(int patienceMs) throws HQueueException;
+  }
 
   /** {@code partitions} and {@code ttl} apply if the queue has to be created. */
   public JobSender(HQueueClient client, String name, int partitions, Duration ttl, Duration retryFor) {
@@ -39,32 +33,90 @@ public final class JobSender {
     this.partitions = partitions;
     this.ttl = ttl;
     retryForMs = Threads.millis(retryFor);
+    routes = new Routes(queue);
+    publisher = new JobPublisher(this, routes);
   }
 
-  /** Stores a job. Unless it joins a batch, this uses no other thread. */
+  /** Stores a job. Unless it has to wait for another call, its first try uses no other thread. */
   public PutResult send(JobPut put) throws HQueueException {
-    put.deadlineMs = Threads.nowMs() + retryForMs;
-    int count = placement.count();
-    short lane = put.key == null || count == 0 ? PutOptions.ANY_PARTITION : HQueue.partitionOf(put.key, count);
-    if (!put.isNumbered()) {
-      ship(Collections.singletonList(put), false, () -> { });
-    } else if (!join(lane, put)) {
-      ship(Collections.singletonList(put), false, () -> sendNext(lane));
+    put.submitter = Thread.currentThread();
+    submit(Collections.singletonList(put));
+    put.submitter = null;
+    if (put.firstTry != null) {
+      put.firstTry.run();
+      put.firstTry = null;
     }
     return put.await();
   }
 
-  /** Starts to store jobs in the background. Once one has failed, the later ones get no further try. */
+  /** Starts to store jobs in the background, once the partition count is known. */
   public void start(List<JobPut> puts) {
-    long deadlineMs = Threads.nowMs() + retryForMs;
-    for (JobPut put : puts) {
-      put.deadlineMs = deadlineMs;
-    }
     if (Thread.currentThread().isInterrupted()) {
       fail(puts, HQueueException.interrupted(null));
     } else {
-      shipInBackground(puts, true, () -> { });
+      submit(puts);
     }
+  }
+
+  private void submit(List<JobPut> puts) {
+    long deadlineMs = Threads.nowMs() + retryForMs;
+    boolean placesKeys = false;
+    boolean placesOthers = false;
+    for (JobPut put : puts) {
+      put.deadlineMs = deadlineMs;
+      placesKeys |= put.key != null && put.isNumbered();
+      placesOthers |= put.key == null;
+    }
+    try {
+      if ((placesKeys || placesOthers) && routes.count() == 0) {
+        retry(this::locate);
+      } else if (placesKeys) {
+        // An old count does no harm to jobs without a key.
+        routes.partitions(Long.MAX_VALUE);
+      }
+      publisher.submit(puts);
+    } catch (HQueueException error) {
+      fail(puts, error);
+    }
+  }
+
+  /** Reads the partitions of the queue, after creating it if necessary. */
+  Void locate(int patienceMs) throws HQueueException {
+    try {
+      return creatingIfMissing(patienceMs, routes::locate);
+    } catch (HQueueException error) {
+      throw error.withoutEffect();
+    }
+  }
+
+  /** Repeats a lookup, a cancellation or a status call during an outage. If a try may have taken effect, it throws the error of that try. */
+  public <T> T retry(Try<T> call) throws HQueueException {
+    long deadlineMs = Threads.nowMs() + retryForMs;
+    HQueueException uncertain = null;
+    int silences = 0;
+    for (int failures = 0;; failures++) {
+      try {
+        return call.make(patienceMs(silences, deadlineMs - Threads.nowMs()));
+      } catch (HQueueException error) {
+        silences += error.isTimeout() ? 1 : 0;
+        uncertain = uncertain == null && error.mayHaveTakenEffect() ? error : uncertain;
+        HQueueException failure = uncertain == null ? error : uncertain.followedBy(error);
+        long leftMs = deadlineMs - Threads.nowMs();
+        if (!isOutage(error) || leftMs <= 0) {
+          throw failure;
+        }
+        try {
+          Threads.sleep(Math.min(leftMs, backoffMs(failures)));
+        } catch (HQueueException interrupted) {
+          throw failure;
+        }
+      }
+    }
+  }
+
+  /** The pause after a number of consecutive failures. */
+  public static long backoffMs(int failures) {
+    return Threads.backoffMs(failures);
   }
 
   /** Waits until the puts are settled. An interrupt fails them. */
@@ -124,38 +176,16 @@ public final class JobSender {
     }
   }
 
-  /** Returns false if the lane was free. The caller has then taken it. */
-  private synchronized boolean join(short lane, JobPut put) {
-    List<JobPut> next = lanes.putIfAbsent(lane, new ArrayList<>());
-    return next != null && next.add(put);
-  }
-
-  private void sendNext(short lane) {
-    List<JobPut> next;
-    synchronized (this) {
-      next = lanes.remove(lane);
-      if (next.isEmpty()) {
-        return;
-      }
-      lanes.put(lane, new ArrayList<>());
-    }
-    // An interrupt of one caller must not affect the others, so none of them sends the batch.
-    shipInBackground(next, false, () -> sendNext(lane));
-  }
-
-  private void shipInBackground(List<JobPut> puts, boolean stopsAtFailure, Runnable afterFirstTry) {
+  /** Trying the call first costs nothing, and needs no further grant, if the queue exists. */
+  public <T> T creatingIfMissing(int patienceMs, Try<T> call) throws HQueueException {
     try {
-      queue.client.uplinks.threads.execute(() -> ship(puts, stopsAtFailure, afterFirstTry));
-    } catch (OutOfMemoryError noThread) {
-      fail(puts, HQueueException.unexpected(noThread));
-      afterFirstTry.run();
+      return call.make(patienceMs);
+    } catch (HQueueException missing) {
+      if (missing.getCode() != Code.NOT_FOUND) {
+        throw missing;
+      }
+      createQueue(missing, patienceMs);
     }
-  }
-
-  private void ship(List<JobPut> puts, boolean stopsAtFailure, Runnable afterFirstTry) {
-    Numbering spare = spareNumberings.poll();
-    Numbering numbering = spare == null ? new Numbering() : spare;
-    new Shipment(this, numbering, puts, stopsAtFailure).run(afterFirstTry);
-    spareNumberings.push(numbering);
+    return call.make(patienceMs);
   }
 }

@@ -16,7 +16,7 @@ final class Outbox {
   final Routes routes;
   volatile boolean stopsAtFailure;
   private final HQueue queue;
-  private final Publisher publisher;
+  private final MessagePublisher publisher;
   /** Messages are numbered from 1, in the order in which they are accepted. */
   private long lastNumber;
   private long unsettled;
@@ -30,8 +30,8 @@ final class Outbox {
     this.queue = queue;
     stallTimeoutMs = CONNECT_MARGIN_MS + queue.retryForMs + queue.brokers.dialer.timeoutMs;
     drops = new Drops(queue);
-    routes = new Routes(queue, queue.client.uplinks.threads);
-    publisher = new Publisher(queue, this, queue.client.uplinks.threads);
+    routes = Routes.toOwners(queue);
+    publisher = new MessagePublisher(queue, this);
     Exit.retain();
   }
 
@@ -77,9 +77,15 @@ final class Outbox {
   }
 
   /** {@code error} is null if the batch is stored. */
-  synchronized void settle(Batch batch, HQueueException error) {
+  synchronized void settle(Batch<Delivery> batch, HQueueException error) {
     HQueueException failure = error != null && batch.mayBeStored && !error.mayHaveTakenEffect() ? error.afterUncertainAttempt() : error;
-    batch.settle(failure);
+    for (int index = 0; index < batch.size(); index++) {
+      if (failure == null) {
+        batch.entries.get(index).succeed(batch.result.of(index));
+      } else {
+        batch.entries.get(index).fail(failure);
+      }
+    }
     callbacks.add(batch);
     bufferedBytes -= batch.bytes;
     unsettled -= batch.size();

@@ -3,258 +3,326 @@ package com.etao.hadoop.hbase.queue;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.Deque;
 import java.util.HashMap;
+import java.util.Iterator;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.Executor;
-import java.util.function.Consumer;
 
-/** Batches the messages of an outbox, sends them to the owners of their partitions, and retries them. The outbox's lock guards it. */
-final class Publisher {
+/**
+ * Batches, numbers, splits and retries the messages of a producer or the jobs of a queue. Its lock guards everything, including the subclass.
+ *
+ * @param <T> what receives the outcome of a message
+ */
+abstract class Publisher<T> {
   private static final Log LOG = new Log(Producer.class);
   private static final int CALLS_PER_OWNER = 4;
   /** A call takes no further batches beyond this size, which leaves them to calls in parallel. */
   private static final long CALL_BYTES = 2 << 20;
+  /** A message that joined an older batch would get much less than its time for retries. */
+  private static final long JOIN_MS = 1000;
 
-  /** The unsettled batches of one partition. Only the first is ever in flight, so a retry cannot be overtaken. */
-  private static final class Lane {
-    final Deque<Batch> batches = new ArrayDeque<>();
-    long lastSequence;
-    int failures;
+  /** Unsettled batches that keep their order. A lane is in one call at a time, so a retry cannot be overtaken. */
+  final class Lane {
+    final Deque<Batch<T>> batches = new ArrayDeque<>();
+    /** The batches in flight, which are the first ones. */
+    final List<Batch<T>> sent = new ArrayList<>();
+    /** Null for the lane of a partition, which sends one numbered batch at a time. Any other lane fills calls of its own. */
+    private Owner dedicated;
+    private int failures;
     /** Even a single message found no space, so splitting batches would only multiply the calls. */
-    boolean isFull;
+    private boolean isFull;
   }
 
   /** The calls to one broker. Owners are kept apart so that one that hangs does not stall the others. */
-  private static final class Owner {
+  private final class Owner {
+    final String address;
     final Deque<Lane> ready = new ArrayDeque<>();
     int calls;
-  }
+    /** Set while the broker is known to have no method for several requests. */
+    boolean sendsSingly;
 
-  private final HQueue queue;
-  private final Outbox outbox;
-  private final Routes routes;
-  private final Executor threads;
-  private final String id = UUID.randomUUID().toString();
-  private final Map<Short, Lane> lanes = new HashMap<>();
-  private final Map<String, Owner> owners = new HashMap<>();
-  private final Set<Batch> unsettled = new LinkedHashSet<>();
-  /** The batch that messages without a key join. */
-  private Batch sticky;
-
-  Publisher(HQueue queue, Outbox outbox, Executor threads) {
-    this.queue = queue;
-    this.outbox = outbox;
-    this.threads = threads;
-    routes = outbox.routes;
-  }
-
-  /** Whether a message up to this number is unsettled. */
-  boolean holds(long number) {
-    return unsettled.stream().anyMatch(batch -> batch.firstNumber <= number);
-  }
-
-  void enqueue(short requested, Message message, long weight, Delivery delivery, long number) {
-    boolean isAny = requested == PutOptions.ANY_PARTITION;
-    short partition = !isAny ? requested : sticky != null && sticky.accepts(weight) ? sticky.partition : routes.pick();
-    Batch batch = lane(partition).batches.peekLast();
-    long deadlineMs = Threads.nowMs() + queue.retryForMs;
-    // A message that joined an old batch would get much less than its time for retries.
-    boolean isNew = batch == null || !batch.accepts(weight) || deadlineMs - batch.deadlineMs > 1000;
-    batch = isNew ? new Batch(partition, deadlineMs, number) : batch;
-    batch.add(message, weight, delivery);
-    batch.isPinned |= !isAny;
-    sticky = isAny ? batch : sticky;
-    if (isNew && append(batch)) {
-      guarded(this::dispatch);
+    Owner(String address) {
+      this.address = address;
     }
   }
 
-  private Lane lane(short partition) {
-    return lanes.computeIfAbsent(partition, absent -> new Lane());
-  }
+  /** What one call carries. */
+  final class Attempt {
+    final List<Batch<T>> batches = new ArrayList<>();
+    List<Encoder.Fields> requests = new ArrayList<>();
+    final Uplink link;
+    long bytes;
+    private final List<Lane> sources = new ArrayList<>();
+    private final Owner owner;
 
-  /** Returns whether the batch is ready to be sent. */
-  private boolean append(Batch batch) {
-    Lane lane = lane(batch.partition);
-    unsettled.add(batch);
-    lane.batches.add(batch);
-    if (lane.batches.size() == 1) {
-      makeReady(lane);
+    private Attempt(Owner owner) {
+      this.owner = owner;
+      link = routes.uplink(owner.address);
     }
-    return lane.batches.size() == 1;
-  }
 
-  private Batch removeFirst(Lane lane) {
-    Batch batch = lane.batches.remove();
-    unsettled.remove(batch);
-    sticky = sticky == batch ? null : sticky;
-    return batch;
-  }
-
-  private void makeReady(Lane lane) {
-    if (!lane.batches.isEmpty()) {
-      owners.computeIfAbsent(routes.owner(lane.batches.getFirst().partition), absent -> new Owner()).ready.add(lane);
-    }
-  }
-
-  private void dispatch() {
-    owners.forEach(this::dispatchTo);
-  }
-
-  private void dispatchTo(String address, Owner owner) {
-    while (owner.calls < CALLS_PER_OWNER && !owner.ready.isEmpty()) {
-      List<Batch> batches = new ArrayList<>();
-      List<Encoder.Fields> requests = new ArrayList<>();
-      long bytes = 0;
-      while (!owner.ready.isEmpty() && (bytes == 0 || bytes + owner.ready.getFirst().batches.getFirst().bytes <= CALL_BYTES)) {
-        Lane lane = owner.ready.remove();
-        Batch batch = lane.batches.getFirst();
-        batch.sequence = batch.sequence == 0 ? ++lane.lastSequence : batch.sequence;
-        batches.add(batch);
-        requests.add(batch.request(id));
-        bytes += batch.bytes;
+    /** Returns false if the call has no room for the lane's first batch. */
+    private boolean takeFrom(Lane lane) {
+      for (Iterator<Batch<T>> rest = lane.batches.iterator(); rest.hasNext() && (lane.sent.isEmpty() || lane.dedicated != null);) {
+        Batch<T> batch = rest.next();
+        if (!batches.isEmpty() && (owner.sendsSingly || bytes + batch.bytes > CALL_BYTES)) {
+          return !lane.sent.isEmpty();
+        }
+        Encoder.Fields request = prepare(batch);
+        if (request == null) {
+          rest.remove();
+        } else {
+          lane.sent.add(batch);
+          batches.add(batch);
+          requests.add(request);
+          bytes += batch.bytes;
+        }
       }
-      start(address, owner, batches, requests, bytes);
-      owner.calls++;
+      return true;
     }
-  }
 
-  private void start(String address, Owner owner, List<Batch> batches, List<Encoder.Fields> requests, long bytes) {
-    Uplink link = routes.uplink(address);
-    Consumer<HQueueException> finish = failure -> {
+    /** {@code failure} is that of the whole call, or null. This can block if anything has failed, so the caller must not hold the lock. */
+    void finish(HQueueException failure) {
       try {
-        routes.record(address, link, batches, failure);
+        routes.record(owner.address, link, batches, failure);
       } catch (RuntimeException | Error error) {
         batches.forEach(batch -> batch.error = HQueueException.unexpected(error));
       }
-      guarded(() -> conclude(owner, batches));
-    };
-    // A repeat after silence needs more patience than a shared connection has.
-    if (queue.client.uplinks.servesManyQueues() && link.canShare(bytes) && batches.stream().allMatch(batch -> batch.silences == 0)) {
-      link.share(new PublishCall(queue.name, requests, batches, bytes, failure -> finishShared(owner, batches, finish, failure)));
-    } else {
-      PublishCall call = new PublishCall(queue.name, requests, batches, bytes, finish);
-      threads.execute(() -> {
-        link.callAlone(call);
-        outbox.callbacks.run();
+      conclude();
+    }
+
+    /** Acts on the outcome of each batch. */
+    void conclude() {
+      // A callback that blocks must not keep the messages in memory.
+      requests = null;
+      guarded(() -> {
+        boolean lacksMethod = batches.size() > 1 && batches.get(0).failedWith(Code.UNSUPPORTED);
+        sources.forEach(lane -> advance(lane, lacksMethod));
+        owner.sendsSingly = (owner.sendsSingly || lacksMethod) && !owner.ready.isEmpty();
+        owner.calls--;
+        changed.add(owner);
       });
     }
   }
 
-  /** This runs on a thread that serves all queues, so it leaves what may block to another: the callbacks, and learning from a failure. */
-  private void finishShared(Owner owner, List<Batch> batches, Consumer<HQueueException> finish, HQueueException failure) {
-    boolean isStored = failure == null && batches.stream().allMatch(batch -> batch.error == null);
-    if (isStored) {
-      finish.accept(null);
-    }
-    try {
-      threads.execute(() -> {
-        if (!isStored) {
-          finish.accept(failure);
-        }
-        outbox.callbacks.run();
-      });
-    } catch (OutOfMemoryError noThread) {
-      // The outcomes are still visible to flush and get, and the callbacks run after the next call.
-      if (!isStored) {
-        batches.forEach(batch -> batch.error = failure == null ? batch.error : failure);
-        guarded(() -> conclude(owner, batches));
-      }
-    }
+  final HQueue queue;
+  final Routes routes;
+  final Executor threads;
+  /** The lanes that are ready, in flight or pausing. Every unsettled batch is in one of them. */
+  final Set<Lane> busy = new LinkedHashSet<>();
+  /** The batch that messages without a key join. */
+  Batch<T> sticky;
+  private final Object lock;
+  private final String id = UUID.randomUUID().toString();
+  private final Map<Short, Long> lastSequences = new HashMap<>();
+  private final Map<Short, Lane> lanes = new HashMap<>();
+  private final Map<String, Owner> owners = new HashMap<>();
+  /** The owners that may be able to start a call. */
+  private final Deque<Owner> changed = new ArrayDeque<>();
+
+  Publisher(HQueue queue, Routes routes, Object lock) {
+    this.queue = queue;
+    this.routes = routes;
+    this.lock = lock;
+    threads = queue.client.uplinks.threads;
   }
 
-  private void conclude(Owner owner, List<Batch> batches) {
-    owner.calls--;
-    for (Batch batch : batches) {
-      Lane lane = lane(batch.partition);
-      if (unsettled.contains(batch) && (batch.error == null || !retry(lane, batch))) {
-        settle(lane, batch.error);
-      }
-    }
-    dispatch();
+  /** Has the call made outside the lock, followed by {@link Attempt#finish}. */
+  abstract void start(Attempt attempt);
+
+  /** Sees each failed batch first. Returns true if it has arranged for the messages to be sent again at once. */
+  abstract boolean recover(Lane lane, Batch<T> batch);
+
+  /** Whether an error is retried after a pause. */
+  abstract boolean isOutage(HQueueException error);
+
+  /** Passes on the final outcome of a batch. {@code error} is null if it is stored. */
+  abstract void report(Batch<T> batch, HQueueException error);
+
+  /** Whether a batch may not be sent after the one before it has failed for good. */
+  boolean failsAfter(Batch<T> batch, HQueueException error) {
+    return isOutage(error) && batch.deadlineMs <= Threads.nowMs();
   }
 
-  /** Arranges another attempt, if one can help. */
-  private boolean retry(Lane lane, Batch batch) {
-    Code code = batch.error.getCode();
-    long leftMs = batch.deadlineMs - Threads.nowMs();
-    if ((code == Code.TOO_LARGE || (code == Code.NO_SPACE && !lane.isFull)) && batch.size() > 1 && !batch.mayBeStored) {
-      // Only the broker knows its limits. Halving saves the messages that fit.
-      removeFirst(lane);
-      int half = batch.size() / 2;
-      for (Batch part : Arrays.asList(batch.slice(batch.partition, half, batch.size()), batch.slice(batch.partition, 0, half))) {
-        lane.batches.push(part);
-        unsettled.add(part);
-      }
+  /** Returns the request for a batch that is about to be sent, or null to drop the batch. */
+  Encoder.Fields prepare(Batch<T> batch) {
+    if (batch.sequence == 0) {
+      batch.sequence = lastSequences.merge(batch.partition, 1L, Long::sum);
+    }
+    return batch.request(id);
+  }
+
+  /** The partition for a message without a key that has no batch to join. */
+  short pick(T entry) {
+    return routes.pick();
+  }
+
+  /** Adds a message to a numbered batch, and returns that batch. A new one is sent at the end of a {@link #guarded} step. */
+  final Batch<T> add(short requested, Message message, long weight, T entry, long deadlineMs, long number) {
+    boolean isAny = requested == PutOptions.ANY_PARTITION;
+    short partition = !isAny ? requested : sticky != null && sticky.accepts(weight) ? sticky.partition : pick(entry);
+    Lane lane = lane(partition);
+    Batch<T> batch = lane.batches.peekLast();
+    if (batch == null || !batch.accepts(weight) || deadlineMs - batch.deadlineMs > JOIN_MS) {
+      batch = new Batch<>(partition, deadlineMs, number);
+      append(lane, batch);
+    }
+    batch.add(message, weight, entry);
+    batch.isPinned |= !isAny;
+    sticky = isAny ? batch : sticky;
+    return batch;
+  }
+
+  final Lane lane(short partition) {
+    return lanes.computeIfAbsent(partition, absent -> new Lane());
+  }
+
+  /** A new lane for requests without a number, which a configured broker forwards. */
+  final Lane dedicatedLane() {
+    Lane lane = new Lane();
+    lane.dedicated = new Owner("");
+    return lane;
+  }
+
+  final void append(Lane lane, Batch<T> batch) {
+    lane.batches.add(batch);
+    if (busy.add(lane)) {
       makeReady(lane);
-    } else if (code == Code.INVALID && !batch.isPinned && !routes.exists(batch.partition)) {
-      // The queue has been created again with fewer partitions.
-      removeFirst(lane);
-      makeReady(lane);
-      append(batch.slice(routes.pick(), 0, batch.size()));
-    } else if (batch.error.isTransient() && leftMs > 0) {
-      LOG.debug("retrying a put to {} partition {}: {}", queue.name, batch.partition, batch.error.getMessage());
-      batch.mayBeStored |= batch.error.mayHaveTakenEffect();
-      batch.silences += batch.error.isTimeout() ? 1 : 0;
-      Threads.after(Math.min(leftMs, Threads.backoffMs(lane.failures++)), () -> guarded(() -> {
-        if (unsettled.contains(batch)) {
-          makeReady(lane);
-          dispatch();
-        }
-      }));
-    } else {
-      return false;
     }
-    return true;
   }
 
-  /** Settles the first batch of a lane, and fails those that must not overtake it or whose time ran out while they waited for it. */
-  private void settle(Lane lane, HQueueException error) {
-    lane.failures = 0;
-    lane.isFull = error != null && error.getCode() == Code.NO_SPACE && lane.batches.size() > 1;
-    settleFirst(lane, error);
-    while (error != null && !lane.batches.isEmpty()
-        && (outbox.stopsAtFailure || (error.isTransient() && lane.batches.getFirst().deadlineMs <= Threads.nowMs()))) {
-      settleFirst(lane, new HQueueException(Code.UNREACHABLE, "not sent, because an earlier batch failed: " + error.getMessage(), error));
-    }
+  final void remove(Lane lane, Batch<T> batch) {
+    lane.batches.remove(batch);
+    sticky = sticky == batch ? null : sticky;
+  }
+
+  /** Lets a lane go on after a failed attempt. */
+  void resume(Lane lane) {
     makeReady(lane);
   }
 
-  private void settleFirst(Lane lane, HQueueException error) {
-    outbox.settle(removeFirst(lane), error);
+  private void makeReady(Lane lane) {
+    if (lane.batches.isEmpty()) {
+      busy.remove(lane);
+      return;
+    }
+    Owner owner = lane.dedicated != null ? lane.dedicated : owners.computeIfAbsent(routes.owner(lane.batches.getFirst().partition), Owner::new);
+    owner.ready.add(lane);
+    changed.add(owner);
   }
 
-  /** Runs a step under the lock. If it breaks off, for example for lack of threads, nothing else would send the waiting batches. */
-  private void guarded(Runnable step) {
-    synchronized (outbox) {
+  private void dispatch(Owner owner) {
+    while (owner.calls < CALLS_PER_OWNER && !owner.ready.isEmpty()) {
+      Attempt attempt = new Attempt(owner);
+      while (!owner.ready.isEmpty() && attempt.takeFrom(owner.ready.getFirst())) {
+        Lane lane = owner.ready.remove();
+        if (lane.sent.isEmpty()) {
+          busy.remove(lane);
+        } else {
+          attempt.sources.add(lane);
+        }
+      }
+      if (!attempt.batches.isEmpty()) {
+        start(attempt);
+        owner.calls++;
+      }
+    }
+  }
+
+  /** Settles the batches that a lane had in flight, or arranges another attempt if one can help. */
+  private void advance(Lane lane, boolean lacksMethod) {
+    boolean isStored = true;
+    long leftMs = 0;
+    for (Batch<T> batch : lane.sent) {
+      HQueueException error = batch.error;
+      if (error == null) {
+        settle(lane, batch, null);
+        continue;
+      }
+      isStored = false;
+      batch.mayBeStored |= error.mayHaveTakenEffect();
+      batch.silences += error.isTimeout() ? 1 : 0;
+      if (recover(lane, batch) || lacksMethod || split(lane, batch)) {
+        continue;
+      }
+      if (isOutage(error) && batch.deadlineMs > Threads.nowMs()) {
+        LOG.debug("retrying a put to {} partition {}: {}", queue.name, batch.partition, error.getMessage());
+        leftMs = batch.deadlineMs - Threads.nowMs();
+      } else {
+        settle(lane, batch, error);
+      }
+    }
+    lane.sent.clear();
+    if (isStored) {
+      makeReady(lane);
+    } else if (leftMs > 0) {
+      Threads.after(Math.min(leftMs, Threads.backoffMs(lane.failures++)), () -> guarded(() -> resume(lane)));
+    } else {
+      resume(lane);
+    }
+  }
+
+  /** Only the broker knows its limits. Splitting a batch that exceeds them saves the messages that fit. */
+  private boolean split(Lane lane, Batch<T> batch) {
+    return (batch.failedWith(Code.TOO_LARGE) || (batch.failedWith(Code.NO_SPACE) && !lane.isFull)) && halve(lane, batch);
+  }
+
+  /** Returns false if the batch has to stay as it is. */
+  final boolean halve(Lane lane, Batch<T> batch) {
+    if (batch.size() == 1 || batch.mayBeStored) {
+      return false;
+    }
+    remove(lane, batch);
+    lane.batches.push(batch.slice(batch.partition, batch.size() / 2, batch.size()));
+    lane.batches.push(batch.slice(batch.partition, 0, batch.size() / 2));
+    return true;
+  }
+
+  /** Settles a batch, and fails the unsent ones that must not overtake it or whose time ran out while they waited for it. */
+  private void settle(Lane lane, Batch<T> batch, HQueueException error) {
+    lane.failures = 0;
+    lane.isFull = error != null && error.getCode() == Code.NO_SPACE && lane.batches.size() > 1;
+    end(lane, batch, error);
+    while (error != null && !lane.batches.isEmpty() && failsAfter(lane.batches.getFirst(), error) && !lane.sent.contains(lane.batches.getFirst())) {
+      end(lane, lane.batches.getFirst(), new HQueueException(Code.UNREACHABLE, "not sent, because an earlier batch failed: " + error.getMessage(), error));
+    }
+  }
+
+  private void end(Lane lane, Batch<T> batch, HQueueException error) {
+    remove(lane, batch);
+    batch.freeMessages();
+    report(batch, error);
+  }
+
+  /** Runs a step under the lock, and sends what is ready. If that breaks off, for example for lack of threads, nothing else would send it. */
+  final void guarded(Runnable step) {
+    synchronized (lock) {
       try {
         step.run();
+        while (!changed.isEmpty()) {
+          dispatch(changed.remove());
+        }
       } catch (RuntimeException | Error error) {
         failAll(HQueueException.unexpected(error));
       }
     }
   }
 
-  /** The replies to the calls in flight will be ignored. */
+  /** The calls in flight and the timers keep the old lanes, which stay empty, so they have no further effect. */
   void failAll(HQueueException error) {
-    if (unsettled.isEmpty()) {
-      return;
-    }
-    owners.values().forEach(owner -> owner.ready.clear());
-    outbox.drops.combine(() -> {
-      for (Lane lane : lanes.values()) {
-        while (!lane.batches.isEmpty()) {
-          lane.batches.getFirst().mayBeStored |= lane.batches.getFirst().sequence != 0;
-          settleFirst(lane, error);
-        }
+    for (Lane lane : busy) {
+      lane.sent.clear();
+      while (!lane.batches.isEmpty()) {
+        Batch<T> batch = lane.batches.getFirst();
+        batch.mayBeStored |= batch.sequence != 0;
+        end(lane, batch, error);
       }
-    });
-    threads.execute(outbox.callbacks::run);
+    }
+    busy.clear();
+    lanes.clear();
   }
 }

@@ -29,7 +29,7 @@ public final class PutOptions {
   long deliverAtMs;
   private boolean hasTime;
   /** Null unless one of its options is set. */
-  private Naming naming;
+  Naming naming;
 
   /** Uses this partition whatever the messages' keys are. -1 lets the broker choose. */
   public PutOptions setPartition(short partition) {
@@ -122,17 +122,8 @@ public final class PutOptions {
     if (partition != null || idempotencyKey != null) {
       throw new HQueueException(Code.INVALID, "a name excludes a partition and an idempotency key");
     }
-    byte[] key = commonKey(messages);
-    boolean isDueNow = hasTime && delayMs == 0 && deliverAtMs == 0;
-    Encoder.Fields request = out -> out.structs(FieldIds.PUBLISH_REQUEST_MESSAGES, messages, Message::fields)
-        .binary(FieldIds.PUBLISH_REQUEST_KEY, key)
-        .i64(FieldIds.PUBLISH_REQUEST_DELIVER_AT_MS, deliverAtMs)
-        .i64(FieldIds.PUBLISH_REQUEST_DELAY_MS, isDueNow ? SHORTEST_NAMED_DELAY_MS : delayMs);
-    return queue.brokers.callAtMostOnce(queue.retryForMs, queue.patienceMs, "publishNamed",
-        out -> out.string(FieldIds.PUBLISH_NAMED_ARGS_QUEUE_NAME, queue.name)
-            .struct(FieldIds.PUBLISH_NAMED_ARGS_REQUEST, request)
-            .struct(FieldIds.PUBLISH_NAMED_ARGS_NAMING, naming::write),
-        PutResult::read);
+    Encoder.Fields request = request(messages, ANY_PARTITION, commonKey(messages), null);
+    return queue.brokers.callAtMostOnce(queue.retryForMs, queue.patienceMs, method(), arguments(queue.name, request), PutResult::read);
   }
 
   private PutResult putUnnamed(Brokers brokers, String queue, List<Message> messages) throws HQueueException {
@@ -149,14 +140,37 @@ public final class PutOptions {
               .structs(FieldIds.PUT_MESSAGES_FOR_IDS_ARGS_T_MESSAGES, messages, Message::fields),
           PutResult::read);
     }
-    Encoder.Fields request = out -> out.structs(FieldIds.PUBLISH_REQUEST_MESSAGES, messages, Message::fields)
-        .i16(FieldIds.PUBLISH_REQUEST_PARTITION_ID, target)
-        .binary(FieldIds.PUBLISH_REQUEST_KEY, key)
-        .binary(FieldIds.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotencyKey)
-        .i64(FieldIds.PUBLISH_REQUEST_DELIVER_AT_MS, deliverAtMs)
-        .i64(FieldIds.PUBLISH_REQUEST_DELAY_MS, delayMs);
-    Encoder.Fields arguments = out -> out.string(FieldIds.PUBLISH_ARGS_QUEUE_NAME, queue).struct(FieldIds.PUBLISH_ARGS_REQUEST, request);
-    return idempotencyKey == null ? brokers.call("publish", arguments, PutResult::read) : brokers.callIdempotent("publish", arguments, PutResult::read);
+    Encoder.Fields arguments = arguments(queue, request(messages, target, key, idempotencyKey));
+    return idempotencyKey == null ? brokers.call(method(), arguments, PutResult::read) : brokers.callIdempotent(method(), arguments, PutResult::read);
+  }
+
+  /** A TPublishRequest without a sequence number. */
+  Encoder.Fields request(List<Message> messages, short target, byte[] key, byte[] repeatKey) {
+    boolean isDueNow = naming != null && hasTime && delayMs == 0 && deliverAtMs == 0;
+    return out -> {
+      out.structs(FieldIds.PUBLISH_REQUEST_MESSAGES, messages, Message::fields);
+      if (naming == null) {
+        out.i16(FieldIds.PUBLISH_REQUEST_PARTITION_ID, target);
+      }
+      out.binary(FieldIds.PUBLISH_REQUEST_KEY, key)
+          .binary(FieldIds.PUBLISH_REQUEST_IDEMPOTENCY_KEY, repeatKey)
+          .i64(FieldIds.PUBLISH_REQUEST_DELIVER_AT_MS, deliverAtMs)
+          .i64(FieldIds.PUBLISH_REQUEST_DELAY_MS, isDueNow ? SHORTEST_NAMED_DELAY_MS : delayMs);
+    };
+  }
+
+  /** The method that takes one request with these options. */
+  String method() {
+    return naming == null ? "publish" : "publishNamed";
+  }
+
+  Encoder.Fields arguments(String queue, Encoder.Fields request) {
+    if (naming == null) {
+      return out -> out.string(FieldIds.PUBLISH_ARGS_QUEUE_NAME, queue).struct(FieldIds.PUBLISH_ARGS_REQUEST, request);
+    }
+    return out -> out.string(FieldIds.PUBLISH_NAMED_ARGS_QUEUE_NAME, queue)
+        .struct(FieldIds.PUBLISH_NAMED_ARGS_REQUEST, request)
+        .struct(FieldIds.PUBLISH_NAMED_ARGS_NAMING, naming::write);
   }
 
   private static byte[] commonKey(List<Message> messages) throws HQueueException {

@@ -5,22 +5,24 @@ import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.function.IntPredicate;
 
-/** Where a producer sends a partition: to its owner if that can be reached, otherwise to the configured broker. Thread-safe. */
+/** Where a publisher sends a partition: to its owner if that can be reached, otherwise to the configured broker. Thread-safe. */
 final class Routes implements AutoCloseable {
   private static final Log LOG = new Log(Routes.class);
   /** The least time between two refreshes, normally and while an owner cannot be reached. */
   private static final long REFRESH_MS = 250;
   private static final long RELINK_MS = 5000;
-  /** Messages without a key avoid an owner for this long after a failure. */
-  static final long AVOID_MS = 5000;
+  /** Messages without a key avoid a partition and its owner for this long after a failure. */
+  private static final long AVOID_MS = 5000;
   /** How long the partition count in a reply is used for keys, and how long a key waits for a new one. */
-  static final long COUNT_MS = 1000;
+  private static final long COUNT_MS = 1000;
   private static final long RECOUNT_TIMEOUT_MS = 3000;
   private static final long WARN_MS = 300_000;
 
@@ -28,9 +30,11 @@ final class Routes implements AutoCloseable {
   private final Executor executor;
   private final Uplinks uplinks;
   private final Map<String, Uplink> links = new ConcurrentHashMap<>();
-  /** When the last call to an owner failed, unless one has succeeded since. */
-  private final Map<String, Long> failedMs = new ConcurrentHashMap<>();
-  private volatile List<String> owners;
+  private final Map<Short, Long> avoidedUntilMs = new ConcurrentHashMap<>();
+  /** The random start spreads the messages of processes that send only one. */
+  private int lastPicked = ThreadLocalRandom.current().nextInt(Short.MAX_VALUE);
+  private boolean mayLink;
+  private volatile List<String> owners = Collections.emptyList();
   private volatile int partitions;
   private volatile long countExpiresMs;
   private CountDownLatch recounted = new CountDownLatch(0);
@@ -44,13 +48,20 @@ final class Routes implements AutoCloseable {
   private long nextRefreshMs = Threads.nowMs();
   private boolean closed;
 
-  Routes(HQueue queue, Executor executor) throws HQueueException {
+  /** These routes lead only to the configured brokers, so they need not be closed. They know no partition until {@link #locate(int)}. */
+  Routes(HQueue queue) {
     this.queue = queue;
-    this.executor = executor;
     uplinks = queue.client.uplinks;
-    locate();
-    probe(queue.brokers);
-    uplinks.noteProducer(queue.name);
+    executor = uplinks.threads;
+  }
+
+  static Routes toOwners(HQueue queue) throws HQueueException {
+    Routes routes = new Routes(queue);
+    routes.mayLink = true;
+    routes.locate();
+    routes.probe(queue.brokers);
+    routes.uplinks.noteProducer(queue.name);
+    return routes;
   }
 
   /** Fails if the broker is too old or the caller may not produce. */
@@ -98,7 +109,7 @@ final class Routes implements AutoCloseable {
     countExpiresMs = Long.MAX_VALUE;
   }
 
-  /** Called when the producer has no batches left. */
+  /** Ends {@link #keepCount} when no reply will bring a new count. */
   void idle() {
     countExpiresMs = Math.min(countExpiresMs, Threads.nowMs() + COUNT_MS);
   }
@@ -110,7 +121,12 @@ final class Routes implements AutoCloseable {
   }
 
   boolean exists(int partition) {
-    return partition < partitions;
+    return partition >= 0 && partition < partitions;
+  }
+
+  /** The last known partition count, or 0. */
+  int count() {
+    return partitions;
   }
 
   Uplink uplink(String owner) {
@@ -118,53 +134,77 @@ final class Routes implements AutoCloseable {
   }
 
   /** Learns from an attempt, and gives each batch the error of the whole call, if any. It can block only if something has failed. */
-  void record(String owner, Uplink link, List<Batch> batches, HQueueException error) {
+  void record(String owner, Uplink link, List<? extends Batch<?>> batches, HQueueException error) {
     if (error != null) {
       // Another call has just closed the link, or the owner has been downgraded. The next attempt takes the configured broker.
       boolean isLinkGone = link != uplinks.configured && (error.getCode() == Code.CLOSED || error.getCode() == Code.UNSUPPORTED);
       HQueueException failure = isLinkGone ? new HQueueException(Code.UNREACHABLE, "cannot reach " + owner, error) : error;
       batches.forEach(batch -> batch.error = failure);
     }
-    for (Batch batch : batches) {
+    boolean mayBeGone = false;
+    for (Batch<?> batch : batches) {
       if (batch.error == null) {
-        succeeded(owner, batch.result);
+        succeeded(batch.result);
       } else {
-        failed(owner, batch.error);
+        failed(owner, batch.partition, batch.error);
+        mayBeGone |= batch.failedWith(Code.INVALID) && exists(batch.partition);
       }
     }
-    if (batches.stream().anyMatch(batch -> batch.error != null && batch.error.getCode() == Code.INVALID && exists(batch.partition))) {
+    if (mayBeGone) {
       // The partition may be gone, because the queue has been created again.
       countExpiresMs = Threads.nowMs();
       partitions(RECOUNT_TIMEOUT_MS);
     }
   }
 
-  /** Chooses a random partition. A batch cannot change its partition once it is sent, so the owner should be up. */
+  /** Takes the partitions in turn. It avoids those that have failed and, if it can, the others of their owners. It needs the publisher's lock. */
   short pick() {
-    int count = partitions;
-    int random = ThreadLocalRandom.current().nextInt(count);
-    for (int step = 0; step < count; step++) {
-      String owner = owner((random + step) % count);
-      Long failure = failedMs.get(owner);
-      if (!owner.isEmpty() && (failure == null || Threads.nowMs() - failure > AVOID_MS)) {
-        return (short) ((random + step) % count);
-      }
+    Set<String> suspects = new HashSet<>();
+    if (!avoidedUntilMs.isEmpty()) {
+      avoidedUntilMs.values().removeIf(untilMs -> untilMs <= Threads.nowMs());
+      avoidedUntilMs.keySet().forEach(partition -> suspects.add(owner(partition)));
     }
-    return (short) random;
+    if (!advanceTo(partition -> isUp(partition) && !suspects.contains(owner(partition))) && !advanceTo(this::isUp)) {
+      advanceTo(partition -> true);
+    }
+    return (short) lastPicked;
   }
 
-  private void succeeded(String owner, PutResult result) {
-    failedMs.remove(owner);
-    if (result.forwarded || lacksOwner || result.partitions != owners.size()) {
+  private boolean advanceTo(IntPredicate isWanted) {
+    int count = partitions;
+    for (int step = 1; step <= count; step++) {
+      if (isWanted.test((lastPicked + step) % count)) {
+        lastPicked = (lastPicked + step) % count;
+        return true;
+      }
+    }
+    return false;
+  }
+
+  boolean isUp(int partition) {
+    return !owner(partition).isEmpty() && !avoidedUntilMs.containsKey((short) partition);
+  }
+
+  void avoid(short partition) {
+    avoidedUntilMs.put(partition, Threads.nowMs() + AVOID_MS);
+  }
+
+  private void succeeded(PutResult result) {
+    avoidedUntilMs.remove(result.getPartition());
+    if (result.partitions == 0) {
+      idle();
+      return;
+    }
+    if ((mayLink && result.forwarded) || lacksOwner || result.partitions != owners.size()) {
       learn(result);
       startRefresh();
     }
     countExpiresMs = Threads.nowMs() + COUNT_MS;
   }
 
-  private void failed(String owner, HQueueException error) {
-    if (error.isTransient()) {
-      failedMs.put(owner, Threads.nowMs());
+  private void failed(String owner, short partition, HQueueException error) {
+    if (JobSender.isOutage(error) && exists(partition)) {
+      avoid(partition);
     }
     // The configured broker has the last word on anything but an overload.
     if ((error.getCode() != Code.BUSY || error.needsAnotherBroker()) && unlink(owner)) {
@@ -175,7 +215,7 @@ final class Routes implements AutoCloseable {
   }
 
   private synchronized void learn(PutResult result) {
-    wantsLinks |= result.forwarded;
+    wantsLinks |= mayLink && result.forwarded;
     partitions = Math.max(partitions, result.partitions);
   }
 
@@ -206,10 +246,17 @@ final class Routes implements AutoCloseable {
   }
 
   private void locate() throws HQueueException {
-    queue.brokers.lookUp(connection -> {
-      setOwners(Brokers.owners(connection, queue.name), wantsLinks ? Identity.of(connection, queue.name) : Identity.UNKNOWN);
-      return null;
-    });
+    queue.brokers.lookUp(this::locateOn);
+  }
+
+  /** Makes one try, for a caller that has its own deadline. */
+  Void locate(int patienceMs) throws HQueueException {
+    return queue.brokers.tryInTurn(true, patienceMs, this::locateOn, none -> null);
+  }
+
+  private Void locateOn(Connection connection) throws HQueueException {
+    setOwners(Brokers.owners(connection, queue.name), wantsLinks ? Identity.of(connection, queue.name) : Identity.UNKNOWN);
+    return null;
   }
 
   private synchronized void setOwners(List<String> current, Identity source) {
@@ -218,7 +265,6 @@ final class Routes implements AutoCloseable {
         unlink(owner);
       }
     }
-    failedMs.keySet().retainAll(current);
     identity = source;
     owners = current;
     partitions = current.size();

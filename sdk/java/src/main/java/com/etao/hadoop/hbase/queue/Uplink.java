@@ -39,7 +39,7 @@ final class Uplink implements AutoCloseable {
   void callAlone(PublishCall call) {
     HQueueException failure = null;
     try {
-      brokers.publish(call);
+      brokers.tryInTurn(false, call.patienceMs(), call::make, none -> call.sessionError());
     } catch (HQueueException | RuntimeException | Error error) {
       failure = HQueueException.of(error);
     }

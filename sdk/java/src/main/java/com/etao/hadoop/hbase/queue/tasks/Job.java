@@ -64,7 +64,7 @@ public final class Job {
   }
 
   JobPut toPut() {
-    return new JobPut(message, options.toPutOptions(), options.key == null && options.idempotencyKey == null);
+    return new JobPut(message, options.toPutOptions(), options.key == null && options.name == null && options.idempotencyKey == null);
   }
 
   /** The name of its task. */

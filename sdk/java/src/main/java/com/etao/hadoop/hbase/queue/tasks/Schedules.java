@@ -64,7 +64,7 @@ final class Schedules {
     try {
       while (!undeclared.isEmpty()) {
         Job job = undeclared.getFirst();
-        tasks.queue.creatingIfMissing(() -> tasks.queue.open().put(job.getMessage(), job.options.toPutOptions()));
+        tasks.queue.creatingIfMissing(patienceMs -> tasks.queue.open().put(job.getMessage(), job.options.toPutOptions()));
         undeclared.removeFirst();
       }
     } catch (HQueueException error) {

@@ -4,6 +4,7 @@ import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.HQueueSubscriber;
 import com.etao.hadoop.hbase.queue.HQueueSubscriber.State;
+import com.etao.hadoop.hbase.queue.JobSender;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
@@ -93,7 +94,7 @@ final class Startup {
         throw error;
       }
     }
-    queue.creatingIfMissing(() -> {
+    queue.creatingIfMissing(patienceMs -> {
       subscriber.start();
       return null;
     });
@@ -155,7 +156,7 @@ final class Startup {
         }
       }
       tried.countDown();
-      stopping.await(Retries.pauseMs(failures), TimeUnit.MILLISECONDS);
+      stopping.await(JobSender.backoffMs(failures), TimeUnit.MILLISECONDS);
     }
   }
 

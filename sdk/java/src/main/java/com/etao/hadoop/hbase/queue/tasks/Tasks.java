@@ -119,7 +119,7 @@ public final class Tasks implements Closeable {
     } else if (job.getTransaction() != null) {
       SqlOutbox.put(queue.name, job);
     } else {
-      job.setReceipt(queue.put(job));
+      job.setReceipt(queue.sender().send(job.toPut()));
     }
     return job;
   }
