@@ -64,8 +64,8 @@ def test_the_jobs_of_a_name_take_effect_in_order(broker: Broker, serve: Serve, p
     later = [f"report a name=n0 delay={HOUR}", "mail plain", f"report b name=n1 delay={HOUR} if-pending=keep", f"report c name=s every={HOUR}"]
     web = serve(proxy.url, "mail", "report")
     assert web.many(reminders() + later) == ["return", str(COUNT + 4)]
-    assert web.together([f"{task} d name=n{n} delay={HOUR}" for n in (2, 3) for task in ("mail", "report")], "in-order") == []
-    assert {name for name, row in pending(broker).items() if row["topic"] == "report"} == {"n0", "n2", "n3", "s"}
+    assert web.together(f"report d name=n{n} delay={HOUR}" for n in range(2, 10)) == []
+    assert {name for name, row in pending(broker).items() if row["topic"] == "report"} == {"n0", "s", *(f"n{n}" for n in range(2, 10))}
     assert (count_delayed(broker), scripts(broker)) == (COUNT + 1, ["plain"])
 
 

@@ -60,12 +60,14 @@ export function dataEntries(headers: Readonly<Record<string, Data>>): [string, D
   return Object.entries(headers).map(([name, value]) => [name, checkData(`the header ${name}`, value)]);
 }
 
-function textsOf(headers: Map<string, Buffer>): Record<string, string> {
+function textsOf(namesAndValues: string[]): Record<string, string> {
   let texts: Record<string, string> = {};
-  for (const [name, value] of headers) {
+  for (let index = 0; index < namesAndValues.length; index += 2) {
+    const name = namesAndValues[index] ?? "";
+    const value = namesAndValues[index + 1] ?? "";
     // An assignment to this name would be ignored.
-    if (name === "__proto__") texts = { ...texts, [name]: value.toString() };
-    else texts[name] = value.toString();
+    if (name === "__proto__") texts = { ...texts, [name]: value };
+    else texts[name] = value;
   }
   return texts;
 }
@@ -79,13 +81,14 @@ export class ReceivedMessage implements Message {
   readonly id: string;
   readonly attempt: number;
   readonly mayHaveRun: boolean;
-  readonly #headers: Map<string, Buffer>;
+  readonly #message: Struct;
+  #headers: Map<string, Buffer> | undefined;
 
   constructor(message: Struct, partition: number, attempt: number, mayHaveRun = false) {
-    this.#headers = message.bytesMap(F.MESSAGE_HEADERS);
+    this.#message = message;
     this.topic = message.text(F.MESSAGE_TOPIC) ?? "";
     this.value = message.bytes(F.MESSAGE_VALUE) ?? Buffer.alloc(0);
-    this.headers = textsOf(this.#headers);
+    this.headers = textsOf(message.texts(F.MESSAGE_HEADERS));
     this.key = this.headers[KEY_HEADER];
     this.partition = partition;
     this.id = decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0";
@@ -110,6 +113,7 @@ export class ReceivedMessage implements Message {
   }
 
   headerBytes(name: string): Buffer | undefined {
+    this.#headers ??= this.#message.bytesMap(F.MESSAGE_HEADERS);
     return this.#headers.get(name);
   }
 }

@@ -82,12 +82,17 @@ export function encodePut(queue: string, topic: string, value: Data, options: Pu
     const args = new Writer().data(F.PUBLISH_ARGS_QUEUE_NAME, queue).struct(F.PUBLISH_ARGS_REQUEST, checkSize(request));
     return { method: "publish", args: args.finish(), isRepeatable: Boolean(idempotencyKey?.length) };
   }
+  // A named put that may have been stored may also have been released, which frees its name.
+  return { method: "publishNamed", args: encodeNamed(queue, request, naming), isRepeatable: false };
+}
+
+/** Returns the arguments of `publishNamed`. */
+export function encodeNamed(queue: string, request: Buffer, naming: Buffer): Buffer {
   const args = new Writer()
     .data(F.PUBLISH_NAMED_ARGS_QUEUE_NAME, queue)
     .struct(F.PUBLISH_NAMED_ARGS_REQUEST, request)
     .struct(F.PUBLISH_NAMED_ARGS_NAMING, naming);
-  // A named put that may have been stored may also have been released, which frees its name.
-  return { method: "publishNamed", args: checkSize(args.finish()), isRepeatable: false };
+  return checkSize(args.finish());
 }
 
 export function encodeCancel(queue: string, name: string, key: Data): Buffer {

@@ -43,6 +43,25 @@ test("an enqueue that waits for its partition delays only the cancel of its name
   assert.equal(await cancelled, true);
 });
 
+test("the calls of a name stay behind its job in a shared call", async (t) => {
+  const proxy = await startProxy(t, (await Broker.start(t)).url);
+  const client = new Client({ url: proxy.url });
+  atEnd(t, () => client.close());
+  const tasks = new Tasks("jobs", { client });
+  const ping = tasks.declare("ping");
+  const remind = (name: string) => ping.enqueue(undefined, { name, delayMs: 3_600_000 });
+  await ping.enqueue();
+  proxy.holds = "publishNamedMany";
+  const shared = Promise.all(["a", "b"].map(remind));
+  await until("the held call", () => proxy.release !== undefined);
+  const later = Promise.all([remind("a"), tasks.cancel({ name: "b" })]);
+  await remind("other");
+  proxy.release?.();
+  await shared;
+  const [{ replaced }, wasPending] = await later;
+  assert.deepEqual([replaced, wasPending], [true, true]);
+});
+
 test("an enqueue that waits for an earlier one of its key can be aborted or time out", async (t) => {
   const proxy = await startProxy(t, (await Broker.start(t)).url);
   const client = new Client({ url: proxy.url });

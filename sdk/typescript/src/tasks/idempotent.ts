@@ -1,6 +1,5 @@
 // Sends jobs that have an idempotency key, which is invented for a delayed job. They share a call, with a request for each.
 
-import { randomUUID } from "node:crypto";
 import { asHQueueError, hasCode, HQueueError, isTransient } from "../errors";
 import * as F from "../fields";
 import type { Data } from "../message";
@@ -8,12 +7,13 @@ import type { CallLimits } from "../net/connection";
 import { type Link, noAnswer } from "../net/link";
 import { retry } from "../net/retries";
 import type { Layout } from "../producer/layout";
-import { decodeOutcome, decodeReceipt, dueTime, encodeMany } from "../put";
+import { decodeOutcome, decodeReceipt } from "../put";
 import { now, within } from "../time";
 import { RESULT } from "../wire/framing";
 import type { Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
 import type { Outgoing } from "./outgoing";
+import { randomId } from "./random";
 
 interface Request {
   readonly job: Outgoing;
@@ -25,15 +25,18 @@ interface Request {
 export class IdempotentCall {
   readonly #link: Link;
   readonly #layout: Layout;
+  readonly #isBulk: boolean;
   /** Those that are not known to be stored. */
   #requests: Request[];
   #isInFlight = false;
   #mayRecount = true;
 
-  constructor(link: Link, layout: Layout, jobs: readonly Outgoing[]) {
+  /** A refusal stops a bulk call. Otherwise the jobs have different callers, so it fails only its own job. */
+  constructor(link: Link, layout: Layout, jobs: readonly Outgoing[], isBulk: boolean) {
     this.#link = link;
     this.#layout = layout;
-    this.#requests = jobs.map((job) => ({ job, idempotencyKey: job.options.idempotencyKey ?? randomUUID() }));
+    this.#isBulk = isBulk;
+    this.#requests = jobs.map((job) => ({ job, idempotencyKey: job.options.idempotencyKey ?? randomId() }));
   }
 
   /** Gives each job its outcome, and never rejects. */
@@ -56,7 +59,10 @@ export class IdempotentCall {
       partition ??= this.#layout.next();
       request.partition = partition;
     }
-    const args = encodeMany(this.#layout.queue, this.#requests.map(encodeRequest));
+    const args = new Writer()
+      .data(F.PUBLISH_MANY_ARGS_QUEUE_NAME, this.#layout.queue)
+      .each(F.PUBLISH_MANY_ARGS_REQUESTS, this.#requests, writeRequest)
+      .finish();
     const sentAt = now();
     const replied = this.#link.once(deadline, (connection) => {
       this.#isInFlight = true;
@@ -68,10 +74,15 @@ export class IdempotentCall {
     if (this.#requests.length === 0) return;
     const errors = this.#requests.map(({ job }) => job.error);
     const error = errors.find((each) => !isTransient(each)) ?? errors[0];
-    if (!this.#mayRecount || !hasCode(error, "NOT_FOUND", "INVALID")) throw error;
-    // The queue may be missing, or may have been created again with fewer partitions.
-    this.#mayRecount = false;
-    await this.#recount(deadline);
+    if (this.#mayRecount && hasCode(error, "NOT_FOUND", "INVALID")) {
+      // The queue may be missing, or may have been created again with fewer partitions.
+      this.#mayRecount = false;
+      await this.#recount(deadline);
+    } else if (this.#isBulk || isTransient(error) || !errors.some(isTransient)) {
+      throw error;
+    } else {
+      this.#requests = this.#requests.filter(({ job }) => isTransient(job.error));
+    }
     return this.#attempt(deadline, limits);
   }
 
@@ -106,15 +117,10 @@ function canMove({ job }: Request): boolean {
   return job.isMovable && !job.maybeStored;
 }
 
-function encodeRequest({ job, idempotencyKey, partition }: Request): Buffer {
-  const { delayMs, deliverAtMs } = dueTime(job.options);
-  return new Writer()
-    .structs(F.PUBLISH_REQUEST_MESSAGES, [job.message])
+function writeRequest(writer: Writer, { job, idempotencyKey, partition }: Request): void {
+  job
+    .writeRequest(writer)
     .i16(F.PUBLISH_REQUEST_PARTITION_ID, partition)
-    .data(F.PUBLISH_REQUEST_KEY, job.key)
     .data(F.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotencyKey)
-    .i64(F.PUBLISH_REQUEST_DELIVER_AT_MS, deliverAtMs)
-    .i64(F.PUBLISH_REQUEST_DELAY_MS, delayMs)
-    .bool(F.PUBLISH_REQUEST_ORDERED_BY_KEY, true)
-    .finish();
+    .bool(F.PUBLISH_REQUEST_ORDERED_BY_KEY, true);
 }

@@ -2,17 +2,22 @@
 
 import { noAnswer } from "../net/link";
 import { afterTimeout, now } from "../time";
+import { Group } from "./group";
 import type { Outgoing, Way } from "./outgoing";
 
-/** One enqueue, or one chunk of a bulk call. */
+type Send = (jobs: readonly Outgoing[], remainingMs: number) => Promise<unknown>;
+
+/** One enqueue, a group of them, or one chunk of a bulk call. */
 interface Turn {
   /** How the jobs of each of its keys are sent. */
   readonly ways: Map<Line, Way>;
   /** Called if it had to wait. */
   start?: () => void;
+  /** Set if later enqueues can join it while it waits. */
+  shared?: { group: Group<Outgoing>; ended: Promise<unknown> };
 }
 
-/** The turns of one key. Those that are being sent all use the same way, which keeps their order. */
+/** The turns of one key. Only numbered ones are sent at the same time, because others could swap on a retry. */
 interface Line {
   readonly key: string;
   way: Way;
@@ -24,20 +29,25 @@ export class KeyOrder {
   readonly #lines = new Map<string, Line>();
 
   /** Calls `send` when the jobs can overtake no earlier one. If the time or the signal ends the wait, they fail without being sent. */
-  add(
-    jobs: readonly Outgoing[],
-    timeoutMs: number,
-    signal: AbortSignal | undefined,
-    send: (remainingMs: number) => Promise<unknown>,
-  ): Promise<unknown> {
-    if (jobs.every((job) => job.orderKey === undefined)) return send(timeoutMs);
+  add(jobs: readonly Outgoing[], timeoutMs: number, signal: AbortSignal | undefined, send: Send): Promise<unknown> {
+    if (jobs.every((job) => job.orderKey === undefined)) return send(jobs, timeoutMs);
+    const lone = jobs.length === 1 && jobs[0]?.way === "idempotent" ? jobs[0] : undefined;
+    const last = lone && this.#lines.get(lone.orderKey ?? "")?.waiting.at(-1)?.shared;
+    if (lone && last?.group.offer(lone, timeoutMs, signal)) return last.ended;
+
     const turn: Turn = { ways: new Map() };
     for (const { orderKey, way } of jobs) {
       if (orderKey !== undefined) turn.ways.set(this.#lineOf(orderKey, way), way);
     }
     for (const line of turn.ways.keys()) line.waiting.push(turn);
-    if (admit(turn)) return send(timeoutMs).finally(() => this.#finish(turn));
+    if (admit(turn)) return send(jobs, timeoutMs).finally(() => this.#finish(turn));
+    const group = lone && new Group(lone, timeoutMs, signal);
+    const ended = this.#wait(turn, group?.jobs ?? jobs, timeoutMs, signal, send);
+    if (group) turn.shared = { group, ended };
+    return ended;
+  }
 
+  #wait(turn: Turn, jobs: readonly Outgoing[], timeoutMs: number, signal: AbortSignal | undefined, send: Send): Promise<unknown> {
     const deadline = now() + timeoutMs;
     return new Promise((resolve) => {
       const stopWaiting = () => {
@@ -58,7 +68,7 @@ export class KeyOrder {
       turn.start = () => {
         stopWaiting();
         // The turn before it may have left because of the same signal or deadline.
-        const ended = signal?.aborted || now() >= deadline ? fail() : send(deadline - now());
+        const ended = signal?.aborted || now() >= deadline ? fail() : send(jobs, deadline - now());
         resolve(ended.finally(() => this.#finish(turn)));
       };
     });
@@ -95,7 +105,7 @@ export class KeyOrder {
 /** Counts a turn as being sent if all of its lines allow that, and returns whether they do. */
 function admit(turn: Turn): boolean {
   for (const [line, way] of turn.ways) {
-    if (line.waiting[0] !== turn || (line.sending > 0 && line.way !== way)) return false;
+    if (line.waiting[0] !== turn || (line.sending > 0 && !(line.way === "numbered" && way === "numbered"))) return false;
   }
   for (const [line, way] of turn.ways) {
     line.waiting.shift();

@@ -1,8 +1,8 @@
 // Enqueues the jobs of an iterable in chunks. It fills one chunk while the previous one is in flight.
 
-import { describe, HQueueError } from "../errors";
+import { describe } from "../errors";
 import { abortable, soon } from "../time";
-import { errorOf, type Outgoing, type Way } from "./outgoing";
+import { errorOf, notSent, type Outgoing, textOf, type Way } from "./outgoing";
 import type { Job } from "./task";
 
 /** Large enough for a sync to be a small part of the cost, and small enough not to hold up the event loop. */
@@ -39,11 +39,12 @@ interface Entry {
   readonly outgoing: Outgoing;
 }
 
-/** Jobs that can be sent at the same time without changing the order of any key. */
+/** Jobs that can be sent at the same time without changing the order of any key or name. */
 class Chunk {
   readonly entries: Entry[] = [];
   /** How the immediate jobs of each key are sent. */
   readonly #ways = new Map<string, Way>();
+  readonly #slots = new Set<string>();
   #bytes = 0;
 
   /** Returns whether the job fits. The first one always does. */
@@ -51,20 +52,21 @@ class Chunk {
     const { outgoing } = entry;
     const first = this.entries[0]?.outgoing;
     const bytes = this.#bytes + outgoing.message.length;
-    if (first && (!goTogether(first, outgoing) || this.entries.length === CHUNK_JOBS || bytes > CHUNK_BYTES)) return false;
-    const key = outgoing.orderKey;
+    const isFull = this.entries.length === CHUNK_JOBS || bytes > CHUNK_BYTES;
+    if (first && (isFull || first.options.transaction !== outgoing.options.transaction)) return false;
+    const { naming, options } = outgoing;
+    if (naming && this.#slots.has(naming.slot)) return false;
+    // A named job without a time is released at once, so it could overtake the other jobs of its key.
+    const key = naming && !options.delayMs && !options.deliverAt ? textOf(outgoing.key) : outgoing.orderKey;
     if (key !== undefined) {
       if ((this.#ways.get(key) ?? outgoing.way) !== outgoing.way) return false;
       this.#ways.set(key, outgoing.way);
     }
+    if (naming) this.#slots.add(naming.slot);
     this.#bytes = bytes;
     this.entries.push(entry);
     return true;
   }
-}
-
-function goTogether(one: Outgoing, other: Outgoing): boolean {
-  return one.way !== "named" && other.way !== "named" && one.options.transaction === other.options.transaction;
 }
 
 /** One call of `enqueueMany`. */
@@ -89,10 +91,7 @@ export class Many {
     this.#send();
     while (this.#inFlight) await this.#inFlight;
     if (read.status === "fulfilled" && !this.#isStopped) return this.#taken;
-    const error = new HQueueError("BUSY", "it was not sent, because an earlier job has failed", {
-      reason: "EARLIER_FAILED",
-      retryable: true,
-    });
+    const error = notSent();
     for (const entry of [...this.#chunk.entries, this.#overflow]) {
       if (entry) this.#failures.push({ index: entry.index, job: entry.job, error, maybeStored: false });
     }

@@ -1,30 +1,35 @@
 // Keeps the enqueues and the cancels of one name in the order in which they were called, although they use different connections.
 
-import type { Data } from "../message";
+/** A job whose first try is shared may need a second call, so every later call of its name waits for it. */
+type Kind = "enqueue" | "shared" | "cancel";
+export type Turn = Promise<unknown> | undefined;
 
-type Kind = "enqueue" | "cancel";
-
-/** Consecutive calls of one kind. They share a connection, which keeps their order. */
-interface Run {
+/** The latest call of a name. Consecutive enqueues or cancels have the same turn, because their connection keeps their order. */
+interface Latest {
   readonly kind: Kind;
-  readonly turn: Promise<unknown> | undefined;
-  ended: Promise<unknown> | undefined;
+  readonly turn: Turn;
+  /** This call and all before it have ended. */
+  readonly ended: Promise<unknown>;
 }
 
 export class NameOrder {
-  readonly #latest = new Map<string, Run>();
+  readonly #latest = new Map<string, Latest>();
+
+  isBusy(slot: string): boolean {
+    return this.#latest.has(slot);
+  }
 
   /** `call` must wait for its turn, if it gets one. */
-  add<T>(kind: Kind, name: string, key: Data, call: (turn: Promise<unknown> | undefined) => Promise<T>): Promise<T> {
-    const id = `${Buffer.from(key).toString("hex")} ${name}`;
-    const latest = this.#latest.get(id);
-    const run = latest?.kind === kind ? latest : { kind, turn: latest?.ended, ended: latest?.ended };
-    const result = call(run.turn);
-    const ended: Promise<void> = Promise.allSettled([run.ended, result]).then(() => {
-      if (this.#latest.get(id)?.ended === ended) this.#latest.delete(id);
+  add<T>(kind: Kind, slots: readonly string[], call: (turn: Turn) => Promise<T>): Promise<T> {
+    const earlier = [...new Set(slots.map((slot) => this.#latest.get(slot)))].filter((each) => each !== undefined);
+    const turns = earlier.map((each) => (each.kind === kind && kind !== "shared" ? each.turn : each.ended));
+    const turn = turns.length > 1 ? Promise.all(turns) : turns[0];
+    const result = call(turn);
+    const ended = Promise.allSettled([result, ...earlier.map((each) => each.ended)]).then(() => {
+      for (const slot of slots) if (this.#latest.get(slot) === latest) this.#latest.delete(slot);
     });
-    run.ended = ended;
-    this.#latest.set(id, run);
+    const latest: Latest = { kind, turn, ended };
+    for (const slot of slots) this.#latest.set(slot, latest);
     return result;
   }
 }

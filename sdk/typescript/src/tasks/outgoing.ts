@@ -1,12 +1,16 @@
 // One enqueue of a job: its checked and encoded form, the way in which it is sent, and its outcome.
 
-import { createHash, randomUUID } from "node:crypto";
+import { isUtf8 } from "node:buffer";
+import { createHash } from "node:crypto";
 import { checkData } from "../check";
 import { HQueueError, withMaybeStored } from "../errors";
+import * as F from "../fields";
 import { type Data, encodeMessage } from "../message";
 import { checkSize, dueTime, encodeNaming, type Receipt } from "../put";
+import type { Writer } from "../wire/writer";
 import { sortProperties } from "./arguments";
 import { outboxParameters } from "./outbox";
+import { randomId } from "./random";
 import type { JobOptions } from "./task";
 
 /** Tells a broker that a job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ. */
@@ -22,17 +26,38 @@ export function keyOf(key: Data | undefined, fallback: string): Data {
   return key === undefined || checkData("key", key).length === 0 ? fallback : key;
 }
 
+/** Identifies a name under its key. A broker keeps one pending job for each. */
+export function slotOf(name: string, key: Data | undefined): string {
+  const given = keyOf(key, name);
+  if (typeof given !== "string" && !isUtf8(given)) return `bytes ${Buffer.from(given).toString("hex")} ${name}`;
+  return `${name.length} ${name}${textOf(given)}`;
+}
+
+export function textOf(key: Data): string {
+  return typeof key === "string" ? key : Buffer.from(key).toString();
+}
+
+interface Naming {
+  readonly slot: string;
+  /** A TNaming. */
+  readonly encoded: Buffer;
+}
+
+export type NamedJob = Outgoing & { readonly naming: Naming };
+
 export class Outgoing {
   readonly task: string;
   readonly value: string;
   readonly options: JobOptions;
+  readonly due: ReturnType<typeof dueTime>;
+  readonly naming: Naming | undefined;
   readonly way: Way;
   readonly key: Data;
   /** Its key is random, so any partition will do. */
   readonly isMovable: boolean;
   /** Its key as text, if it must be stored after the earlier jobs that have the same one. */
   readonly orderKey: string | undefined;
-  /** A TMessage, with the key among its headers. */
+  /** A TMessage, with the key among its headers unless the job is named. */
   readonly message: Buffer;
   /** Set once it is stored. */
   receipt: Receipt | undefined;
@@ -46,16 +71,35 @@ export class Outgoing {
     this.task = task;
     this.value = idempotencyKey === undefined ? value : sortProperties(value);
     this.options = options;
-    this.way = wayOf(options);
+    checkCombination(options);
+    this.due = dueTime(options);
+    const encoded = encodeNaming(options);
+    this.naming = encoded && { slot: slotOf(options.name ?? "", options.key), encoded };
+    this.way = wayOf(this);
     const key = keyOf(options.key, options.name ?? "");
     this.key = key || inventKey(idempotencyKey);
     this.isMovable = !key && idempotencyKey === undefined;
-    if (key && (this.way === "numbered" || this.way === "idempotent")) {
-      this.orderKey = typeof key === "string" ? key : Buffer.from(key).toString();
-    }
-    this.message = checkSize(encodeMessage(task, this.value, options.headers, this.key));
+    if (key && (this.way === "numbered" || this.way === "idempotent")) this.orderKey = textOf(key);
+    this.message = checkSize(encodeMessage(task, this.value, options.headers, this.naming ? undefined : this.key));
     if (this.way === "outbox") outboxParameters(this);
   }
+
+  /** Adds the fields of a TPublishRequest for this job alone. */
+  writeRequest(writer: Writer): Writer {
+    return writer
+      .structs(F.PUBLISH_REQUEST_MESSAGES, [this.message])
+      .data(F.PUBLISH_REQUEST_KEY, this.key)
+      .i64(F.PUBLISH_REQUEST_DELIVER_AT_MS, this.due.deliverAtMs)
+      .i64(F.PUBLISH_REQUEST_DELAY_MS, this.due.delayMs);
+  }
+}
+
+export function isNamed(job: Outgoing): job is NamedJob {
+  return job.naming !== undefined;
+}
+
+export function notSent(): HQueueError {
+  return new HQueueError("BUSY", "it was not sent, because an earlier job has failed", { reason: "EARLIER_FAILED", retryable: true });
 }
 
 export function errorOf({ error, maybeStored }: Outgoing): unknown {
@@ -63,12 +107,11 @@ export function errorOf({ error, maybeStored }: Outgoing): unknown {
 }
 
 function inventKey(idempotencyKey: Data | undefined): string {
-  if (idempotencyKey === undefined) return INVENTED_KEY_PREFIX + randomUUID();
+  if (idempotencyKey === undefined) return INVENTED_KEY_PREFIX + randomId();
   return INVENTED_KEY_PREFIX + createHash("sha256").update(idempotencyKey).digest("hex").slice(0, HASH_DIGITS);
 }
 
-function wayOf(options: JobOptions): Way {
-  const { idempotencyKey, transaction, name, cron, everyMs } = options;
+function checkCombination({ idempotencyKey, transaction, name, cron, everyMs }: JobOptions): void {
   if (idempotencyKey !== undefined) {
     if ((name ?? cron ?? everyMs ?? transaction) !== undefined) {
       throw new TypeError("idempotencyKey excludes a name, a schedule and a transaction");
@@ -82,9 +125,11 @@ function wayOf(options: JobOptions): Way {
     if ((name ?? cron ?? everyMs) !== undefined) throw new TypeError("a transaction excludes a name and a schedule");
     if (typeof transaction.query !== "function") throw new TypeError("a transaction must have the method query(text, values)");
   }
-  const { delayMs, deliverAtMs } = dueTime(options);
-  if (encodeNaming(options)) return "named";
-  if (transaction) return "outbox";
-  if (delayMs || deliverAtMs) return "delayed";
-  return idempotencyKey === undefined ? "numbered" : "idempotent";
+}
+
+function wayOf({ naming, due, options }: Outgoing): Way {
+  if (naming) return "named";
+  if (options.transaction) return "outbox";
+  if (due.delayMs || due.deliverAtMs) return "delayed";
+  return options.idempotencyKey === undefined ? "numbered" : "idempotent";
 }

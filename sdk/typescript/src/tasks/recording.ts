@@ -1,15 +1,29 @@
 // Takes the place of the broker in an application's unit tests.
 
-import { checkData, checkText } from "../check";
+import { checkText } from "../check";
 import { HQueueError } from "../errors";
 import { type Data, dataEntries } from "../message";
-import { dueTime, type Receipt } from "../put";
+import type { Receipt } from "../put";
 import { OUTBOX_RECEIPT } from "./outbox";
-import { keyOf, type Outgoing } from "./outgoing";
+import { type Outgoing, slotOf } from "./outgoing";
 import type { EnqueueOptions } from "./task";
 
 /** A broker ignores these when it compares a repeat with the original. */
-const TRACING_HEADERS = new Set(["traceparent", "tracestate"]);
+const TRACING_HEADERS = new Set([
+  "traceparent",
+  "tracestate",
+  "baggage",
+  "sentry-trace",
+  "b3",
+  "uber-trace-id",
+  "x-amzn-trace-id",
+  "x-cloud-trace-context",
+  "grpc-trace-bin",
+  "newrelic",
+  "elastic-apm-traceparent",
+  "sw8",
+]);
+const TRACING_PREFIX = /^(x-b3|x-datadog|uberctx|ot-tracer|ot-baggage|x-instana|sw8)-/i;
 
 export interface Recording {
   /** Every enqueue in order, with the options that were given, even if it was replaced or cancelled later. `args` has been through JSON. */
@@ -63,15 +77,11 @@ export class Recorder {
   }
 }
 
-function slotOf(name: string, key: Data | undefined): string {
-  return `${Buffer.from(checkData("key", keyOf(key, name))).toString("hex")} ${name}`;
-}
-
 /** What a repeat must have in common with the original. */
-function contentOf({ task, value, options }: Outgoing): string {
-  const { delayMs = 0, deliverAtMs = 0 } = dueTime(options);
+function contentOf({ task, value, due, options }: Outgoing): string {
+  const { delayMs = 0, deliverAtMs = 0 } = due;
   const headers = dataEntries(options.headers ?? {})
-    .filter(([name]) => !TRACING_HEADERS.has(name))
+    .filter(([name]) => !TRACING_HEADERS.has(name.toLowerCase()) && !TRACING_PREFIX.test(name))
     .map(([name, each]) => `${name} ${Buffer.from(each).toString("hex")}`);
   return JSON.stringify([task, value, delayMs, deliverAtMs, headers.sort()]);
 }

@@ -3,7 +3,18 @@
 import { BOOL, BYTE, DOUBLE, I16, I32, I64, LIST, MAP, SET, STOP, STRING, STRUCT } from "./types";
 
 /** A map is a list of its keys and values in turn. An i64 is a bigint only if a number would round it. */
-type Value = number | bigint | Buffer | Struct | Value[];
+type Value = number | bigint | Span | Struct | Value[];
+
+/** Where a string is in the source. A Buffer costs several times as much to create, and most strings are read as text or not at all. */
+class Span {
+  readonly start: number;
+  readonly end: number;
+
+  constructor(start: number, end: number) {
+    this.start = start;
+    this.end = end;
+  }
+}
 
 /** Each method reads one field. A field that is missing or has another type counts as absent. */
 export class Struct {
@@ -45,12 +56,11 @@ export class Struct {
   }
 
   bytes(id: number): Buffer | undefined {
-    const value = this.#values[id];
-    return value instanceof Buffer ? value : undefined;
+    return this.#bytesOf(this.#values[id]);
   }
 
   text(id: number): string | undefined {
-    return this.bytes(id)?.toString();
+    return this.#textOf(this.#values[id]);
   }
 
   struct(id: number): Struct | undefined {
@@ -67,18 +77,27 @@ export class Struct {
     return numbers.map(Number);
   }
 
+  /** Reads a list, or the keys and values of a map in turn. */
   texts(id: number): string[] {
-    return this.#list(id).map(String);
+    return this.#list(id).map((value) => this.#textOf(value) ?? "");
   }
 
   bytesMap(id: number): Map<string, Buffer> {
     const list = this.#list(id);
     const map = new Map<string, Buffer>();
     for (let index = 0; index < list.length; index += 2) {
-      const value = list[index + 1];
-      if (value instanceof Buffer) map.set(String(list[index]), value);
+      const value = this.#bytesOf(list[index + 1]);
+      if (value) map.set(this.#textOf(list[index]) ?? "", value);
     }
     return map;
+  }
+
+  #bytesOf(value: Value | undefined): Buffer | undefined {
+    return value instanceof Span ? this.#source.subarray(value.start, value.end) : undefined;
+  }
+
+  #textOf(value: Value | undefined): string | undefined {
+    return value instanceof Span ? this.#source.toString(undefined, value.start, value.end) : undefined;
   }
 
   #list(id: number): Value[] {
@@ -92,6 +111,9 @@ export function decode(bytes: Buffer, offset = 0): Struct {
   return new Reader(bytes, offset).struct();
 }
 
+/** The structs that come in bulk have lower field ids. An array that has to grow takes twice the memory. */
+const USUAL_FIELDS = 9;
+
 class Reader {
   readonly #bytes: Buffer;
   #offset: number;
@@ -103,7 +125,7 @@ class Reader {
 
   struct(): Struct {
     const start = this.#offset;
-    const values: Value[] = [];
+    const values = new Array<Value>(USUAL_FIELDS);
     for (let type = this.#byte(); type !== STOP; type = this.#byte()) {
       const id = this.#bytes.readUInt16BE(this.#advance(2));
       values[id] = this.#value(type);
@@ -126,7 +148,7 @@ class Reader {
       case DOUBLE:
         return bytes.readDoubleBE(this.#advance(8));
       case STRING:
-        return bytes.subarray(this.#advance(this.#size()), this.#offset);
+        return new Span(this.#advance(this.#size()), this.#offset);
       case STRUCT:
         return this.struct();
       case LIST:

@@ -7,7 +7,7 @@ type Data = string | Uint8Array;
 /** Most calls fit, and a buffer of this size comes from Node's pool. */
 const INITIAL_BYTES = 256;
 /** Up to about this length, a loop is cheaper than a call of Node's encoder. */
-const SHORT_TEXT = 32;
+const SHORT_TEXT = 40;
 
 /** Each method adds one field, and leaves it out if the value is undefined. */
 export class Writer {
@@ -58,6 +58,16 @@ export class Writer {
     this.#list(id, STRUCT, encoded.length);
     this.#reserve(encoded.reduce((sum, each) => sum + each.length, 0));
     for (const each of encoded) this.raw(each);
+    return this;
+  }
+
+  /** Like `structs`, but `write` adds the fields of each item, which saves a buffer for each. */
+  each<T>(id: number, items: readonly T[], write: (writer: Writer, item: T) => unknown): this {
+    this.#list(id, STRUCT, items.length);
+    for (const item of items) {
+      write(this, item);
+      this.#byte(STOP);
+    }
     return this;
   }
 
