@@ -209,7 +209,7 @@ impl Queue {
         self.hqueue.admin().explain_delayed(self.name(), handle, None).await
     }
 
-    fn encode(&self, messages: &[NewMessage], key: Option<&Bytes>, extra: usize) -> Result<PutArgs, Error> {
+    pub(crate) fn encode(&self, messages: &[NewMessage], key: Option<&Bytes>, extra: usize) -> Result<PutArgs, Error> {
         let mut args = PutArgs::new(Arc::clone(&self.name), extra, messages.iter().map(PutArgs::message_len).sum());
         messages.iter().try_for_each(|message| match key {
             Some(key) => args.push(&message.clone().with_key(key.clone())),

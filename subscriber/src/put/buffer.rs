@@ -10,8 +10,9 @@ use super::args::PutArgs;
 use super::drops::Drops;
 use super::failures::{Caller, Failures};
 use super::gather::{Batch, Gathering};
-use super::{NewMessage, PendingPut, PlacedBatch};
+use super::{NewMessage, PendingPut, PlacedBatch, ProducerOptions};
 use crate::error::Error;
+use crate::queue::Queue;
 
 #[derive(Debug)]
 pub(super) struct Buffer {
@@ -37,10 +38,13 @@ struct State {
 }
 
 impl Buffer {
-    pub(super) fn new(gathering: Gathering, drops: Drops, max_messages: u32, max_bytes: usize) -> Self {
+    pub(super) fn new(queue: &Queue, options: &ProducerOptions) -> Self {
+        let gathering = Gathering::new(queue.name().to_owned(), options.batch_messages, options.batch_bytes);
+        let max_messages = options.pending_messages;
+        let max_bytes = options.pending_bytes as usize;
         Self {
             state: Mutex::new(State { gathering, unsettled: 0, failures: Failures::default(), has_ended: false }),
-            drops,
+            drops: Drops::new(queue.name().to_owned(), queue.hqueue.callback.clone()),
             changed: Notify::new(),
             messages: Semaphore::new(max_messages as usize),
             bytes: Semaphore::new(max_bytes),
@@ -70,6 +74,11 @@ impl Buffer {
             self.changed.notify_one();
         }
         Ok(pending)
+    }
+
+    /// Adds a batch of jobs. They do not count towards the bounds, because a caller waits for each.
+    pub(super) fn add(&self, batch: Batch) {
+        self.state.lock().gathering.add(batch);
     }
 
     /// Takes the oldest batch for a partition that `is_ready`.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::args::{PUBLISH_OVERHEAD, PutArgs};
 use super::failures::Caller;
 use super::outcome::{Outcome, PendingPut};
-use super::{NewMessage, PlacedBatch};
+use super::{Job, NewMessage, PlacedBatch};
 use crate::error::Error;
 
 /// A batch that fills, or is on its way.
@@ -22,6 +22,8 @@ pub(super) struct Batch {
     pub(super) held_bytes: usize,
     /// Who has sent its messages, with the length of each run.
     pub(super) callers: Vec<(Caller, usize)>,
+    /// Its messages, if they are jobs.
+    pub(super) jobs: Vec<Job>,
 }
 
 /// Settles an outcome. If nothing is said before it is dropped: as closed, or as unknown if the batch has left.
@@ -84,13 +86,16 @@ impl Gathering {
             None => 0,
         };
         let args = PutArgs::new(Arc::clone(&self.queue), PUBLISH_OVERHEAD, capacity.max(length));
-        let mut batch =
-            Batch { partition, created: Instant::now(), args, outcome: Settler::default(), held_bytes: 0, callers: Vec::new() };
+        let mut batch = Batch::new(partition, args);
         let pending = batch.push(message, bytes)?;
-        self.started += 1;
-        self.last.insert(partition, self.started);
-        self.waiting.insert(self.started, batch);
+        self.add(batch);
         Ok(pending)
+    }
+
+    pub(super) fn add(&mut self, batch: Batch) {
+        self.started += 1;
+        self.last.insert(batch.partition, self.started);
+        self.waiting.insert(self.started, batch);
     }
 
     /// Takes the oldest batch for a partition that `is_ready`.
@@ -122,12 +127,20 @@ impl Gathering {
 }
 
 impl Batch {
+    pub(super) fn new(partition: i16, args: PutArgs) -> Self {
+        let created = Instant::now();
+        Self { partition, created, args, outcome: Settler::default(), held_bytes: 0, callers: Vec::new(), jobs: Vec::new() }
+    }
+
     pub(super) fn split(self) -> [Self; 2] {
         let mut callers = self.callers.iter().flat_map(|(caller, count)| std::iter::repeat_n((*caller, 1), *count));
         let [mut first, mut second] = self.args.halves().map(|args| {
             let callers = callers.by_ref().take(args.count() as usize).collect();
-            Self { partition: self.partition, created: self.created, args, outcome: Settler::default(), held_bytes: 0, callers }
+            Self { created: self.created, callers, ..Self::new(self.partition, args) }
         });
+        let mut jobs = self.jobs.into_iter();
+        first.jobs = jobs.by_ref().take(first.args.count() as usize).collect();
+        second.jobs = jobs.collect();
         first.held_bytes = first.args.byte_len().min(self.held_bytes);
         second.held_bytes = self.held_bytes - first.held_bytes;
         self.outcome.outcome.split(first.args.count() as usize, [&first, &second].map(|half| Arc::clone(&half.outcome.outcome)));

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use super::gather::Batch;
 use crate::error::{Error, ErrorCode};
 
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
+pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// After this time, a broker that lacked a method may have been upgraded.
-pub(super) const LEGACY_FOR: Duration = Duration::from_secs(60);
+pub(crate) const LEGACY_FOR: Duration = Duration::from_secs(60);
 /// After a single message has found no space, batches are not split for this long.
 const FULL_FOR: Duration = Duration::from_secs(1);
 

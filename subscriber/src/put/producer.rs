@@ -15,14 +15,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::args::ANY_PARTITION;
 use super::buffer::Buffer;
-use super::drops::Drops;
-use super::gather::Gathering;
 use super::outcome::PendingPut;
-use super::routes::Routes;
 use super::sender::Sender;
 use super::{NewMessage, Placed, Target};
 use crate::error::Error;
-use crate::hqueue::HQueue;
 use crate::queue::Queue;
 
 /// A producer's batch and buffer limits.
@@ -106,7 +102,7 @@ impl Queue {
     /// Creates a producer that retries each batch for `retry_for` (at most [`Producer::MAX_RETRY_FOR`]), counted from its first
     /// message. With zero, it sends each batch once, as a plain put to the configured broker.
     pub fn producer_with_retries(&self, options: ProducerOptions, retry_for: Duration) -> Result<Producer, Error> {
-        Producer::new(self.clone(), self.hqueue.clone(), &options, retry_for)
+        Producer::new(self.clone(), &options, retry_for)
     }
 }
 
@@ -117,7 +113,7 @@ impl Producer {
     pub const MAX_RETRY_FOR: Duration = Duration::from_millis(PRODUCER_EXPIRY_MS.unsigned_abs() / 2);
 
     /// Belongs to the runtime in which it was created.
-    pub(crate) fn new(queue: Queue, hqueue: HQueue, options: &ProducerOptions, retry_for: Duration) -> Result<Self, Error> {
+    pub(crate) fn new(queue: Queue, options: &ProducerOptions, retry_for: Duration) -> Result<Self, Error> {
         options.check()?;
         if retry_for > Self::MAX_RETRY_FOR {
             return Err(Error::Invalid(format!(
@@ -127,10 +123,8 @@ impl Producer {
         }
         let runtime =
             Handle::try_current().map_err(|_| Error::Invalid("a producer must be created inside a tokio runtime".to_owned()))?;
-        let gathering = Gathering::new(queue.name().to_owned(), options.batch_messages, options.batch_bytes);
-        let drops = Drops::new(queue.name().to_owned(), hqueue.callback.clone());
-        let buffer = Arc::new(Buffer::new(gathering, drops, options.pending_messages, options.pending_bytes as usize));
-        let sender = Sender::new(Arc::clone(&buffer), Routes::new(hqueue, queue.clone()), retry_for);
+        let buffer = Arc::new(Buffer::new(&queue, options));
+        let sender = Sender::new(Arc::clone(&buffer), &queue, retry_for);
         let end = EndOnDrop(Arc::clone(&buffer), "the producer's task or runtime ended before they were acknowledged");
         let task = AbortOnDropHandle::new(runtime.spawn(async move {
             tokio::select! {

@@ -38,9 +38,8 @@ struct Located {
     links: Vec<(String, Result<Arc<RpcClient>, String>)>,
 }
 
-pub(super) struct Routes {
-    hqueue: HQueue,
-    queue: Queue,
+pub(crate) struct Routes {
+    pub(crate) queue: Queue,
     /// By partition; an empty address if there is no owner.
     owners: Vec<String>,
     links: Links,
@@ -56,10 +55,9 @@ pub(super) struct Routes {
 }
 
 impl Routes {
-    pub(super) fn new(hqueue: HQueue, queue: Queue) -> Self {
+    pub(super) fn new(queue: Queue) -> Self {
         let (owners, links, healthy_until) = Default::default();
         Self {
-            hqueue,
             queue,
             owners,
             links,
@@ -72,20 +70,14 @@ impl Routes {
         }
     }
 
-    /// Reads the owners, unless they are known.
-    pub(super) async fn load(&mut self) -> Result<(), Error> {
-        if self.owners.is_empty() {
-            let owners = locate(&self.hqueue, self.queue.name()).await?;
-            self.set_owners(owners);
-        }
+    /// Reads the owners.
+    pub(crate) async fn load(&mut self) -> Result<(), Error> {
+        let owners = locate(&self.queue.hqueue, self.queue.name()).await?;
+        self.set_owners(owners);
         Ok(())
     }
 
-    pub(super) fn queue_name(&self) -> &str {
-        self.queue.name()
-    }
-
-    pub(super) fn partitions(&self) -> usize {
+    pub(crate) fn partitions(&self) -> usize {
         self.owners.len()
     }
 
@@ -93,8 +85,8 @@ impl Routes {
         self.links.len() + 1
     }
 
-    pub(super) fn gateway(&self) -> &RpcClient {
-        self.hqueue.client()
+    pub(crate) fn gateway(&self) -> &RpcClient {
+        self.queue.hqueue.client()
     }
 
     pub(super) fn client(&self, partition: i16) -> &RpcClient {
@@ -191,7 +183,7 @@ impl Routes {
         if !self.refresh.is_empty() {
             return;
         }
-        let (hqueue, queue, start) = (self.hqueue.clone(), self.queue.name().to_owned(), self.next_refresh);
+        let (hqueue, queue, start) = (self.queue.hqueue.clone(), self.queue.name().to_owned(), self.next_refresh);
         let linked: Option<HashSet<String>> = self.wants_links.then(|| self.links.keys().cloned().collect());
         let refresh = async move {
             sleep_until(start).await;
@@ -213,7 +205,7 @@ impl Routes {
         self.owners = owners;
     }
 
-    pub(super) fn owner(&self, partition: i16) -> &str {
+    pub(crate) fn owner(&self, partition: i16) -> &str {
         owner_of(&self.owners, partition)
     }
 

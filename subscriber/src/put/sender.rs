@@ -1,4 +1,4 @@
-//! The producer's task: sends batches, and retries them in order.
+//! Sends the batches of a producer or of jobs, and retries them in order.
 //!
 //! A batch carries the producer's id and a sequence number. The broker recognizes a repeat by them, and stores a pipelined batch only
 //! directly after its predecessor.
@@ -15,15 +15,16 @@ use hqueue_protocol::client::{ClientError, FutureSet, Pipeline};
 use hqueue_protocol::stored::{PublishOptions, PublishPart};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::PlacedBatch;
-use super::args::ANY_PARTITION;
+use super::args::{ANY_PARTITION, PUBLISH_OVERHEAD, PutArgs};
 use super::buffer::Buffer;
 use super::call::{CallKind, Reply, Verdict};
 use super::gather::Batch;
 use super::lane::{LEGACY_FOR, Lane, Sequenced};
 use super::routes::Routes;
+use super::{Job, MIN_TRY, PlacedBatch, Producer, ProducerOptions};
 use crate::error::{Error, ErrorCode};
 use crate::identity::unverified;
+use crate::queue::Queue;
 
 /// Calls per owner, so that one that hangs does not stall the others.
 const MAX_IN_FLIGHT: usize = 4;
@@ -33,9 +34,13 @@ const LOAD_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the first lookup is repeated after its broker has gone silent or closed the connection.
 const LOST_LOOKUPS: u32 = 3;
 
-pub(super) struct Sender {
+pub(crate) struct Sender {
     buffer: Arc<Buffer>,
-    routes: Routes,
+    pub(crate) routes: Routes,
+    /// Jobs go through the configured broker, and their feeder limits the calls and reads the routes.
+    is_for_jobs: bool,
+    /// The jobs of the batches that have ended, for their feeder to take.
+    pub(crate) returned: Vec<(Vec<Job>, Result<PlacedBatch, Error>)>,
     retry_for: Duration,
     options: PublishOptions,
     lanes: HashMap<i16, Lane>,
@@ -53,13 +58,15 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(buffer: Arc<Buffer>, routes: Routes, retry_for: Duration) -> Self {
+    pub(super) fn new(buffer: Arc<Buffer>, queue: &Queue, retry_for: Duration) -> Self {
         let (mut options, random) = (PublishOptions::default(), RandomState::new());
         // Seeded by the operating system, unlike `fastrand`, which an application may seed with a constant.
         options.producer_id = Some([0, 1].map(|half| random.hash_one(half).to_be_bytes()).concat());
         Self {
             buffer,
-            routes,
+            routes: Routes::new(queue.clone()),
+            is_for_jobs: false,
+            returned: Vec::new(),
             retry_for,
             options,
             lanes: HashMap::new(),
@@ -72,20 +79,47 @@ impl Sender {
         }
     }
 
+    pub(crate) fn for_jobs(queue: &Queue) -> Self {
+        let buffer = Arc::new(Buffer::new(queue, &ProducerOptions::default()));
+        Self { is_for_jobs: true, ..Self::new(buffer, queue, Producer::MAX_RETRY_FOR) }
+    }
+
+    pub(crate) fn add_jobs(&mut self, partition: i16, jobs: Vec<Job>) {
+        let bytes = jobs.iter().map(|job| PutArgs::message_len(&job.message)).sum();
+        let mut args = PutArgs::new(self.routes.queue.name().into(), PUBLISH_OVERHEAD, bytes);
+        match jobs.iter().try_for_each(|job| args.push(&job.message)) {
+            Ok(()) => self.buffer.add(Batch { jobs, ..Batch::new(partition, args) }),
+            Err(error) => self.returned.push((jobs, Err(error))),
+        }
+    }
+
+    pub(crate) fn is_idle(&self, partition: i16) -> bool {
+        self.lanes.get(&partition).is_none_or(|lane| !lane.has_in_flight() && !lane.has_waiting())
+    }
+
     pub(super) async fn run(mut self) {
         if !self.retry_for.is_zero() {
             self.load_routes().await;
         }
         loop {
-            while self.has_room() && self.advance().await {}
-            let has_room = self.has_room();
-            let due = self.next_due().filter(|_| has_room).map(|(due, _)| due);
-            tokio::select! {
-                reply = poll_fn(|cx| self.in_flight.poll_next(cx)) => self.receive(reply),
-                () = self.buffer.changed(), if has_room => {}
-                () = self.routes.refreshed() => {}
-                () = async { if let Some(due) = due { sleep_until(due).await } }, if due.is_some() => {}
-            }
+            self.send_ready().await;
+            self.wait().await;
+        }
+    }
+
+    pub(crate) async fn send_ready(&mut self) {
+        while self.has_room() && self.advance().await {}
+    }
+
+    /// Waits until there may be something to send. Cancel-safe.
+    pub(crate) async fn wait(&mut self) {
+        let has_room = self.has_room();
+        let due = self.next_due().filter(|_| has_room).map(|(due, _)| due);
+        tokio::select! {
+            reply = poll_fn(|cx| self.in_flight.poll_next(cx)) => self.receive(reply),
+            () = self.buffer.changed(), if has_room => {}
+            () = self.routes.refreshed() => {}
+            () = async { if let Some(due) = due { sleep_until(due).await } }, if due.is_some() => {}
         }
     }
 
@@ -105,7 +139,7 @@ impl Sender {
             (failing_since, lost) = (None, 0);
             self.buffer.set_retrying(None);
             while let Some(batch) = self.buffer.pop(|_| true) {
-                self.buffer.settle(batch, Err(error.clone()));
+                self.settle(batch, Err(error.clone()));
             }
             self.buffer.changed().await;
         }
@@ -113,7 +147,7 @@ impl Sender {
     }
 
     fn has_room(&self) -> bool {
-        self.busy.len() < MAX_IN_FLIGHT * self.routes.connections()
+        self.is_for_jobs || self.busy.len() < MAX_IN_FLIGHT * self.routes.connections()
     }
 
     fn has_room_for(&self, partition: i16) -> bool {
@@ -123,6 +157,7 @@ impl Sender {
         };
         match self.busy.iter().filter(competes).count() {
             0 => true,
+            _ if self.is_for_jobs => true,
             MAX_IN_FLIGHT.. => false,
             // When many producers fill the connection, messages are better off waiting in a batch that can still grow.
             _ => !self.routes.client(partition).is_full(),
@@ -143,6 +178,13 @@ impl Sender {
         let (_, error) =
             self.last_failure.as_ref().filter(|(at, _)| *at >= batch.created && batch.created.elapsed() >= self.retry_for)?;
         Some(Error::NotSent(format!("not sent within {:?}, because an earlier batch failed: {error}", self.retry_for)))
+    }
+
+    /// A batch of jobs is repeated only while a caller waits for it.
+    fn time_left(&self, batch: &Batch) -> Duration {
+        let now = Instant::now();
+        let wanted_for = batch.jobs.iter().map(|job| job.ticket.time_left(now)).max();
+        self.retry_for.saturating_sub(now - batch.created).min(wanted_for.unwrap_or(Duration::MAX))
     }
 
     fn next_due(&self) -> Option<(Instant, i16)> {
@@ -172,12 +214,12 @@ impl Sender {
 
     async fn start(&mut self, batch: Batch) {
         if let Some(error) = self.expired(&batch) {
-            return self.buffer.settle(batch, Err(error));
+            return self.settle(batch, Err(error));
         }
         let picks = batch.partition == ANY_PARTITION && !self.retry_for.is_zero();
         let partition = match if picks { self.routes.pick().await } else { Ok(batch.partition) } {
             Ok(partition) => partition,
-            Err(error) => return self.buffer.settle(batch, Err(error)),
+            Err(error) => return self.settle(batch, Err(error)),
         };
         let lane = self.lanes.entry(partition).or_default();
         let (is_ready, batch) = (lane.is_ready(), lane.assign(batch, partition));
@@ -204,7 +246,7 @@ impl Sender {
         for batch in self.buffer.pop_each(room, fits) {
             let partition = batch.partition;
             match self.expired(&batch) {
-                Some(error) => self.buffer.settle(batch, Err(error)),
+                Some(error) => self.settle(batch, Err(error)),
                 None => companions.push(self.lanes.entry(partition).or_default().assign(batch, partition)),
             }
         }
@@ -223,8 +265,12 @@ impl Sender {
         if let Some(error) = self.buffer.stopped() {
             return self.fail(next, error);
         }
+        let now = Instant::now();
+        for job in next.batch.jobs.iter().filter(|job| !job.ticket.time_left(now).is_zero()) {
+            job.ticket.begin_try(now);
+        }
         match next.last_error.take().or_else(|| self.expired(&next.batch)) {
-            Some(error) if next.batch.created.elapsed() >= self.retry_for => self.fail(next, error),
+            Some(error) if self.time_left(&next.batch).is_zero() => self.fail(next, error),
             _ => self.send(next).await,
         }
     }
@@ -249,7 +295,7 @@ impl Sender {
 
     async fn send_many(&mut self, mut batches: Vec<Sequenced>) {
         let mut args = Vec::with_capacity(batches.iter().map(|sent| sent.batch.args.byte_len()).sum());
-        PublishPart::write_call_head(&mut args, self.routes.queue_name().as_bytes(), batches.len());
+        PublishPart::write_call_head(&mut args, self.routes.queue.name().as_bytes(), batches.len());
         for sent in &mut batches {
             self.begin(sent);
             sent.batch.args.write_request(&mut args, Some(sent.partition), &self.options);
@@ -262,9 +308,11 @@ impl Sender {
     async fn call(&mut self, kind: CallKind, args: Bytes, sent: Vec<Sequenced>) {
         let Some(slot @ (_, partition)) = slot_of(&sent) else { return };
         // Giving up on a reply is useful only if there is time left for a retry.
-        let leaves_time =
-            |patience: &Duration| sent.iter().all(|sent| sent.batch.created.elapsed() + *patience * 3 / 2 < self.retry_for);
-        let patience = sent.iter().map(|sent| sent.patience).max().filter(leaves_time);
+        let leaves_time = |patience: &Duration| sent.iter().all(|sent| *patience * 3 / 2 < self.time_left(&sent.batch));
+        let longest = sent.iter().map(|sent| sent.patience).max();
+        // Once its callers have given up, a batch of jobs must not hold up the next one.
+        let last_wait = longest.filter(|_| self.is_for_jobs).map(|patience| MIN_TRY.max(patience * 3 / 2));
+        let patience = longest.filter(leaves_time).or(last_wait);
         let call = match self.routes.link(partition) {
             _ if kind == CallKind::Plain => self.routes.gateway().start_in(&mut self.plain, kind.method(), args).await,
             Some(link) => {
@@ -297,7 +345,7 @@ impl Sender {
         let result = match verdict {
             Verdict::Stored(published) => Ok(published),
             // A full queue is the caller's to handle: it may stay full for days.
-            Verdict::Failed(error) if !is_plain && matches!(error.code(), Some(ErrorCode::TooLarge | ErrorCode::NoSpace)) => {
+            Verdict::Failed(error) if !is_plain && may_be_for_one_message(&error, &sent.batch) => {
                 lane.finish(sent.sequence, false);
                 sent.needs_split = lane.should_split(&sent, &error);
                 return if sent.needs_split { self.defer(sent) } else { self.fail(sent, error) };
@@ -315,16 +363,17 @@ impl Sender {
             }
         };
         lane.finish(sent.sequence, result.is_err());
+        // Jobs that are certainly not stored can be withdrawn or moved, unless the rest of a split batch would overtake them.
+        let can_return = self.is_for_jobs && !sent.may_be_stored && !lane.has_waiting();
         match &result {
-            _ if self.retry_for.is_zero() => {}
+            _ if self.retry_for.is_zero() || self.is_for_jobs => {}
             Ok(published) => self.routes.succeeded(published),
             Err(error) => self.routes.failed(sent.partition, error),
         }
         match result {
-            Ok(published) => {
-                self.buffer.settle(sent.batch, Ok(PlacedBatch { partition: published.partition, ids: published.ids }))
-            }
+            Ok(published) => self.settle(sent.batch, Ok(PlacedBatch { partition: published.partition, ids: published.ids })),
             Err(error) if is_plain || !error.is_retryable() => self.fail(sent, error),
+            Err(error) if can_return && !error.may_have_been_carried_out() => self.fail(sent, error),
             Err(error) => {
                 tracing::debug!(partition = sent.partition, %error, "retrying a put");
                 self.buffer.set_retrying(Some(error.clone()));
@@ -341,13 +390,29 @@ impl Sender {
         self.lanes.entry(batch.partition).or_default().defer(batch);
     }
 
-    fn fail(&self, failed: Sequenced, mut error: Error) {
+    fn settle(&mut self, batch: Batch, result: Result<PlacedBatch, Error>) {
+        if self.is_for_jobs {
+            self.returned.push((batch.jobs, result));
+        } else {
+            self.buffer.settle(batch, result);
+        }
+    }
+
+    fn fail(&mut self, failed: Sequenced, mut error: Error) {
         let is_overloaded = error.code() == Some(ErrorCode::Busy) && error.may_have_been_carried_out();
         if failed.may_be_stored && !error.is_unanswered() && !is_overloaded {
             error = Error::Unknown(format!("{error}; an earlier attempt may have been carried out"));
         }
         self.buffer.set_retrying(None);
-        self.buffer.settle(failed.batch, Err(error));
+        self.settle(failed.batch, Err(error));
+    }
+}
+
+fn may_be_for_one_message(error: &Error, batch: &Batch) -> bool {
+    match error.code() {
+        // One caller's job must not fail another's. The first refusal may only mean that the partition is gone.
+        Some(ErrorCode::Invalid) => batch.jobs.iter().any(|job| job.tries.is_recounted),
+        code => matches!(code, Some(ErrorCode::TooLarge | ErrorCode::NoSpace)),
     }
 }
 

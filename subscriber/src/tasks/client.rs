@@ -45,6 +45,7 @@ impl Tasks {
     /// Sets the number of partitions with which a missing queue is created. The default is 4.
     #[must_use]
     pub fn partitions(mut self, count: u16) -> Self {
+        self.connection = self.connection.without_feeders();
         self.connection.spec.partitions = count.into();
         self
     }
@@ -52,6 +53,7 @@ impl Tasks {
     /// Sets how long a queue that this creates keeps a job, in whole seconds. The default is 7 days.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.connection = self.connection.without_feeders();
         self.connection.spec.ttl_seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         self
     }
@@ -77,8 +79,8 @@ impl Tasks {
     /// All tries of a delayed or idempotent job have one idempotency key. To stay within the default deduplication window, they end 90 s
     /// after one whose outcome is unknown. If the queue has a shorter window, keep [`retry_for`](Self::retry_for) below it.
     ///
-    /// A named job is identified by its name instead. After a try whose outcome is unknown, it is retried only until it is due, since
-    /// it could otherwise run twice. The result's `replaced` or `duplicate` may then refer to that try.
+    /// A named job is identified by its name instead. After a try whose outcome is unknown, it is retried only until 30 s before it is due,
+    /// since it could otherwise run twice. The result's `replaced` or `duplicate` may then refer to that try.
     pub async fn enqueue_with<A: Serialize>(
         &self,
         task: &Task<A>,
@@ -86,13 +88,17 @@ impl Tasks {
         options: &JobOptions,
     ) -> Result<Published, Error> {
         let put = JobPut::of(&task.job_with(argument, options))?;
-        self.enqueue_put(&put).await
+        let mut published = self.store(&[put]).await.remove(0)?;
+        // Nobody else has an invented idempotency key, so its duplicate is an earlier try of this call.
+        published.duplicate &= options.idempotency_key.is_some() || options.name.is_some();
+        Ok(published)
     }
 
-    pub(super) async fn enqueue_put(&self, put: &JobPut) -> Result<Published, Error> {
+    pub(super) async fn store(&self, puts: &[JobPut]) -> Vec<Result<Published, Error>> {
         match &self.recording {
-            Some(recording) => recording.enqueue(put, false),
-            None => Box::pin(self.connection.enqueue(put)).await,
+            Some(recording) => puts.iter().map(|put| recording.enqueue(put, false)).collect(),
+            None if puts.is_empty() => Vec::new(),
+            None => Box::pin(self.connection.enqueue(puts)).await,
         }
     }
 

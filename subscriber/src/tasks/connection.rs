@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use hqueue_protocol::client::RpcClient;
 use tokio::sync::OnceCell;
 
-use super::put::{JobPut, Way};
+use super::put::JobPut;
 use super::retry::{Attempt, Retry};
-use super::send::{Shared, numbered, tagged};
+use super::send::Feeders;
 use super::{SUBSCRIBER, environment};
+use crate::put::Waiter;
 use crate::{Admin, CreateOptions, DelayedPut, Error, ErrorCode, HQueue, JobStatus, Published, Queue, QueueSpec};
 
 const DEFAULT_PARTITIONS: i32 = 4;
@@ -24,7 +24,7 @@ pub(super) struct Connection {
     pub(super) retry_for: Duration,
     client: Arc<OnceCell<HQueue>>,
     queue: Arc<OnceCell<Queue>>,
-    pub(super) shared: Arc<Shared>,
+    feeders: Arc<Feeders>,
 }
 
 impl Connection {
@@ -35,8 +35,13 @@ impl Connection {
             retry_for: DEFAULT_RETRY,
             client: Arc::new(OnceCell::new_with(client)),
             queue: Arc::default(),
-            shared: Arc::default(),
+            feeders: Arc::default(),
         }
+    }
+
+    /// A feeder creates a missing queue, so connections with different settings for that cannot share one.
+    pub(super) fn without_feeders(&self) -> Self {
+        Self { feeders: Arc::default(), ..self.clone() }
     }
 
     pub(super) async fn client(&self) -> Result<&HQueue, Error> {
@@ -63,44 +68,23 @@ impl Connection {
         }
     }
 
-    pub(super) async fn enqueue(&self, put: &JobPut) -> Result<Published, Error> {
-        match put.way() {
-            Way::Numbered => numbered::store_one(self, put).await,
-            Way::Tagged => tagged::store_one(self, put).await,
-            Way::Named => self.store_named(put).await,
-        }
+    /// Returns an outcome for each job.
+    pub(super) async fn enqueue(&self, puts: &[JobPut]) -> Vec<Result<Published, Error>> {
+        let waiter = Waiter::new(puts.len(), self.retry_for);
+        self.feeders.submit(self, puts.iter().enumerate().map(|(index, put)| put.to_job(waiter.ticket(index))).collect());
+        waiter.outcomes().await
     }
 
-    async fn store_named(&self, put: &JobPut) -> Result<Published, Error> {
-        let mut retry = Retry::new(self.retry_for);
-        loop {
-            match self.try_named(put, retry.begin(put.repeatable_for())).await {
-                Ok(published) => return Ok(published),
-                Err(error) => retry.after(error).await?,
-            }
-        }
-    }
-
-    async fn try_named(&self, put: &JobPut, attempt: Attempt) -> Result<Published, Error> {
-        let client = self.connect(attempt).await?;
-        let send = || attempt.call(put.send_with(&client, &self.spec.name, None));
-        match send().await {
-            Err(error) if error.code() == Some(ErrorCode::NotFound) => {
-                attempt.prepare(self.ensure_queue()).await?;
-                send().await
-            }
-            sent => sent,
-        }
-    }
-
-    async fn connect(&self, attempt: Attempt) -> Result<RpcClient, Error> {
-        attempt.connect(attempt.prepare(self.queue()).await?).await
+    /// Connects before the call, so that running out of time here leaves no doubt about its effect.
+    async fn admin(&self, attempt: Attempt) -> Result<Admin, Error> {
+        let client = attempt.prepare(self.queue()).await?.hqueue.client().with_patience(attempt.patience);
+        attempt.prepare(async { Ok(client.local_address().await?) }).await?;
+        Ok(Admin::new(client))
     }
 
     pub(super) async fn status(&self, job_id: &str) -> Result<JobStatus, Error> {
         let ask = |attempt: Attempt| async move {
-            let admin = Admin::new(self.connect(attempt).await?);
-            attempt.prepare(admin.call_job_status(&self.spec.name, job_id, Some(SUBSCRIBER))).await
+            attempt.prepare(self.admin(attempt).await?.call_job_status(&self.spec.name, job_id, Some(SUBSCRIBER))).await
         };
         Retry::new(self.retry_for).run(ask).await.map(JobStatus::from)
     }
@@ -110,15 +94,13 @@ impl Connection {
         let key = Some(key.as_bytes());
         let mut retry = Retry::new(self.retry_for);
         let find = |attempt: Attempt| async move {
-            let admin = Admin::new(self.connect(attempt).await?);
-            match attempt.prepare(admin.find_named(&self.spec.name, name, key)).await {
+            match attempt.prepare(self.admin(attempt).await?.find_named(&self.spec.name, name, key)).await {
                 Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(None),
                 found => found,
             }
         };
         let cancel = |attempt: Attempt| async move {
-            let admin = Admin::new(self.connect(attempt).await?);
-            attempt.call(admin.cancel_named(&self.spec.name, name, key)).await
+            attempt.call(self.admin(attempt).await?.cancel_named(&self.spec.name, name, key)).await
         };
         let Some(pending) = retry.run(find).await? else { return Ok(false) };
         let cancelled = retry.run(cancel).await?;

@@ -1,12 +1,10 @@
 //! Enqueues any number of jobs, one chunk at a time.
 
-use std::collections::HashMap;
 use std::fmt;
 
 use futures_util::future::BoxFuture;
 
-use super::put::{JobPut, Way};
-use super::send::{numbered, tagged};
+use super::put::JobPut;
 use super::{NewJob, Tasks};
 use crate::Error;
 
@@ -65,10 +63,10 @@ impl Tasks {
             taken += 1;
             let put = JobPut::of(&job);
             if !put.as_ref().is_ok_and(|put| chunk.accepts(put)) {
-                failed = chunk.flush(self).await;
+                failed = chunk.flush(self, index).await;
             }
             match put {
-                Ok(put) if failed.is_empty() => chunk.push(index, put),
+                Ok(put) if failed.is_empty() => chunk.push(put),
                 put => {
                     let error = put.err().unwrap_or_else(|| Error::NotSent("not sent, because an earlier job failed".to_owned()));
                     failed.push(FailedJob { index, job, error });
@@ -76,7 +74,7 @@ impl Tasks {
                 }
             }
         }
-        failed = chunk.flush(self).await;
+        failed = chunk.flush(self, taken).await;
         if failed.is_empty() { Ok(taken) } else { Err(EnqueueManyError { taken, failed }) }
     }
 }
@@ -84,57 +82,26 @@ impl Tasks {
 /// Jobs that can be sent at the same time.
 #[derive(Default)]
 struct Chunk {
-    jobs: Vec<(usize, JobPut)>,
+    jobs: Vec<JobPut>,
     bytes: usize,
-    /// How the immediate jobs of each key are sent. The two ways could overtake each other.
-    ways: HashMap<String, Way>,
 }
 
 impl Chunk {
-    /// A named job has a chunk to itself.
     fn accepts(&self, put: &JobPut) -> bool {
-        let Some((_, last)) = self.jobs.last() else { return true };
-        self.jobs.len() < CHUNK_JOBS
-            && self.bytes + put.byte_len() <= CHUNK_BYTES
-            && ![last.way(), put.way()].contains(&Way::Named)
-            && immediate_key(put).and_then(|key| self.ways.get(key)).is_none_or(|way| *way == put.way())
+        self.jobs.is_empty() || (self.jobs.len() < CHUNK_JOBS && self.bytes + put.byte_len() <= CHUNK_BYTES)
     }
 
-    fn push(&mut self, index: usize, put: JobPut) {
-        if let Some(key) = immediate_key(&put) {
-            self.ways.insert(key.to_owned(), put.way());
-        }
+    fn push(&mut self, put: JobPut) {
         self.bytes += put.byte_len();
-        self.jobs.push((index, put));
+        self.jobs.push(put);
     }
 
-    async fn flush(&mut self, tasks: &Tasks) -> Vec<FailedJob> {
-        let mut errors = self.store(tasks).await;
-        let jobs = std::mem::take(self).jobs.into_iter();
-        jobs.filter_map(|(index, put)| errors.remove(&index).map(|error| FailedJob { index, job: put.into_job(), error }))
+    /// `end` is the index after that of its last job.
+    async fn flush(&mut self, tasks: &Tasks, end: usize) -> Vec<FailedJob> {
+        let puts = std::mem::take(self).jobs;
+        let outcomes = tasks.store(&puts).await;
+        let jobs = (end - puts.len()..).zip(puts).zip(outcomes);
+        jobs.filter_map(|((index, put), outcome)| outcome.err().map(|error| FailedJob { index, job: put.into_job(), error }))
             .collect()
     }
-
-    async fn store(&self, tasks: &Tasks) -> HashMap<usize, Error> {
-        let mut errors = HashMap::new();
-        let Some(connection) = tasks.connection().ok().filter(|_| self.jobs.len() > 1) else {
-            for (index, put) in &self.jobs {
-                if let Err(error) = tasks.enqueue_put(put).await {
-                    errors.insert(*index, error);
-                }
-            }
-            return errors;
-        };
-        let (ordinary, others) =
-            self.jobs.iter().map(|(index, put)| (*index, put)).partition(|(_, put)| put.way() == Way::Numbered);
-        let (failures, outcomes) =
-            tokio::join!(numbered::store_many(connection, ordinary), tagged::store_many(connection, others));
-        errors.extend(failures);
-        errors.extend(outcomes.into_iter().filter_map(|(index, outcome)| Some((index, outcome.err()?))));
-        errors
-    }
-}
-
-fn immediate_key(put: &JobPut) -> Option<&str> {
-    put.fixed_key().filter(|_| !put.options.has_time())
 }

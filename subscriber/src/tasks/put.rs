@@ -1,30 +1,15 @@
 //! A job as a put that is safe to repeat.
 
 use std::hash::{BuildHasher, RandomState};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use hqueue_protocol::client::RpcClient;
+use bytes::Bytes;
 use hqueue_protocol::key::INVENTED_KEY_PREFIX;
 use ring::digest::{SHA256, digest};
 
 use super::{JobOptions, NewJob, argument};
-use crate::put::PutArgs;
-use crate::queue::call_publish;
-use crate::{Error, IfPending, NewMessage, PublishOptions, Published, Queue};
-
-/// The time that a retry is given to reach the broker before its job is due.
-const TRANSIT: Duration = Duration::from_secs(1);
-
-/// What lets the broker recognize a repeat of the put: a sequence number, an idempotency key or a name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
-    Numbered,
-    Tagged,
-    Named,
-}
-
-/// A job and its position among those of one call.
-pub(super) type Indexed<'a> = (usize, &'a JobPut);
+use crate::put::{Job, PutArgs, Ticket, Tries};
+use crate::{Error, IfPending, NewMessage, PublishOptions, Published, Queue, Target};
 
 #[derive(Debug)]
 pub(super) struct JobPut {
@@ -67,60 +52,35 @@ impl JobPut {
         NewJob { task: self.task, options: self.options, value: Ok(self.message.value) }
     }
 
-    pub(super) const fn way(&self) -> Way {
-        match (&self.options.name, &self.publish.0.idempotency_key) {
-            (Some(_), _) => Way::Named,
-            (None, Some(_)) => Way::Tagged,
-            (None, None) => Way::Numbered,
-        }
-    }
-
-    /// The key that selects the partition. A random one does not.
-    pub(super) fn fixed_key(&self) -> Option<&str> {
+    /// Whether the key selects the partition. A random one does not.
+    fn has_fixed_key(&self) -> bool {
         let JobOptions { key, name, idempotency_key, .. } = &self.options;
-        (key.as_ref() == Some(&self.key) || name.is_some() || idempotency_key.is_some()).then_some(&self.key)
+        key.as_ref() == Some(&self.key) || name.is_some() || idempotency_key.is_some()
     }
 
     pub(super) fn byte_len(&self) -> usize {
         PutArgs::message_len(&self.message) + self.key.len()
     }
 
-    /// The message for a batch, where each has its own key.
-    pub(super) fn keyed_message(&self) -> NewMessage {
-        self.message.clone().with_key(self.key.clone().into())
+    pub(super) fn to_job(&self, ticket: Ticket) -> Job {
+        let key = Bytes::from(self.key.clone());
+        let mut job = Job {
+            message: self.message.clone(),
+            options: None,
+            key: self.has_fixed_key().then(|| key.clone()),
+            ticket,
+            tries: Tries::default(),
+        };
+        if self.options.name.is_some() || self.publish.0.idempotency_key.is_some() {
+            job.options.insert(Box::new(self.publish.0.clone())).ordered_by_key = self.options.name.is_none();
+        } else {
+            job.message = job.message.with_key(key);
+        }
+        job
     }
 
     pub(super) async fn send(&self, queue: &Queue) -> Result<Published, Error> {
-        self.send_with(queue.hqueue.client(), queue.name(), None).await
-    }
-
-    pub(super) async fn send_with(&self, client: &RpcClient, queue: &str, partition: Option<i16>) -> Result<Published, Error> {
-        let args = self.encode(queue)?.as_publish(partition, &self.publish.0);
-        call_publish(client, &self.publish.0, args, 1).await
-    }
-
-    /// Appends the job to the arguments of `publishMany`.
-    pub(super) fn write_request(&self, out: &mut Vec<u8>, queue: &str, partition: Option<i16>) -> Result<(), Error> {
-        let mut options = self.publish.0.clone();
-        options.ordered_by_key = true;
-        self.encode(queue)?.write_request(out, partition, &options);
-        Ok(())
-    }
-
-    fn encode(&self, queue: &str) -> Result<PutArgs, Error> {
-        let mut args = PutArgs::new(queue.into(), PutArgs::extra_for(&self.publish.0), self.byte_len());
-        args.push(&self.message)?;
-        Ok(args)
-    }
-
-    /// How long after a try that may have stored a named job another one cannot store it twice.
-    pub(super) fn repeatable_for(&self) -> Duration {
-        if self.options.is_schedule() {
-            return Duration::MAX;
-        }
-        // The release of a job frees its name.
-        let until_due = self.options.deliver_at.and_then(|time| time.duration_since(SystemTime::now()).ok());
-        self.options.delay.or(until_due).unwrap_or_default().saturating_sub(TRANSIT)
+        queue.publish(Target::Key(self.key.clone().into()), std::slice::from_ref(&self.message), &self.publish).await
     }
 }
 
@@ -146,29 +106,13 @@ fn publish_options(options: &JobOptions) -> PublishOptions {
 
 /// Every SDK derives the same key from an idempotency key, so that a repeat is the same message in the same partition.
 fn invent_key(options: &JobOptions) -> String {
-    let Some(key) = &options.idempotency_key else { return format!("{INVENTED_KEY_PREFIX}{}", random_key()) };
+    let Some(key) = &options.idempotency_key else { return [INVENTED_KEY_PREFIX, &random_key()].concat() };
     let start = digest(&SHA256, key.as_bytes()).as_ref().first_chunk().copied().unwrap_or_default();
     format!("{INVENTED_KEY_PREFIX}{:032x}", u128::from_be_bytes(start))
 }
 
 /// A collision would lose a job. `RandomState` is seeded by the operating system, whereas `fastrand` uses the clock or the application's seed.
-pub(super) fn random_key() -> String {
+fn random_key() -> String {
     let state = RandomState::new();
-    format!("{:016x}{:016x}", state.hash_one(0), state.hash_one(1))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::tasks::Task;
-
-    #[test]
-    fn a_named_job_is_repeated_only_before_it_is_due() {
-        let repeatable_for = |options| JobPut::of(&Task::new("t").job_with(&(), &options)).unwrap().repeatable_for();
-        let named = || JobOptions::new().name("n");
-        assert_eq!(repeatable_for(named().delay(TRANSIT * 5)), TRANSIT * 4);
-        assert_eq!(repeatable_for(named().deliver_at(SystemTime::UNIX_EPOCH)), Duration::ZERO);
-        assert_eq!(repeatable_for(named()), Duration::ZERO);
-        assert_eq!(repeatable_for(named().cron("@daily")), Duration::MAX);
-    }
+    format!("{:032x}", u128::from(state.hash_one(0)) << 64 | u128::from(state.hash_one(1)))
 }

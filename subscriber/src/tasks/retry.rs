@@ -3,94 +3,57 @@
 use std::time::Duration;
 
 use hqueue_protocol::backoff::Backoff;
-use hqueue_protocol::client::{FIRST_PATIENCE, RpcClient};
+use hqueue_protocol::client::FIRST_PATIENCE;
 use hqueue_protocol::log_gate::LogGate;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::background::LOG_INTERVAL;
-use crate::{Error, ErrorCode, Queue};
+use crate::put::MIN_TRY;
+use crate::{Error, ErrorCode};
 
 /// A broker that is back is noticed within a second.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-/// Even the last try gets the 3 s that connecting may take, and time for the call.
-const MIN_TRY: Duration = Duration::from_secs(5);
 
-/// The tries of one call that a caller is waiting for.
-#[derive(Clone, Debug)]
+/// The tries of a call that is safe to repeat, and that a caller is waiting for.
+#[derive(Debug)]
 pub(super) struct Retry {
     began: Instant,
     limit: Duration,
-    failures: u32,
-    patience: Duration,
-    /// When the latest try started, and until when it can be repeated. Like `limit`, both count from `began`.
-    started: Duration,
-    safe_until: Duration,
     /// The error of the first try that may have taken effect.
     pub(super) uncertain: Option<Error>,
 }
 
 impl Retry {
     pub(super) fn new(limit: Duration) -> Self {
-        Self {
-            began: Instant::now(),
-            limit,
-            failures: 0,
-            patience: FIRST_PATIENCE,
-            started: Duration::ZERO,
-            safe_until: limit,
-            uncertain: None,
-        }
+        Self { began: Instant::now(), limit, uncertain: None }
     }
 
-    /// Repeats a call that is always safe to repeat.
     pub(super) async fn run<T, F: Future<Output = Result<T, Error>>>(&mut self, call: impl Fn(Attempt) -> F) -> Result<T, Error> {
+        let mut patience = FIRST_PATIENCE;
+        let mut failures = 0_u32;
         loop {
-            match call(self.begin(Duration::MAX)).await {
+            let began = Instant::now();
+            let left = self.limit.saturating_sub(began - self.began);
+            // Giving up on a reply is useful only if there is time left for another try.
+            let attempt = Attempt { began, within: left.max(MIN_TRY), patience: (patience * 3 / 2 < left).then_some(patience) };
+            let error = match call(attempt).await {
                 Ok(value) => return Ok(value),
-                Err(error) => self.after(error).await?,
+                Err(error) => error,
+            };
+            if error.may_have_been_carried_out() {
+                self.uncertain.get_or_insert_with(|| error.clone());
             }
-        }
-    }
-
-    /// Starts a try. If it may have taken effect, others follow only within `repeatable_for` of now.
-    pub(super) fn begin(&mut self, repeatable_for: Duration) -> Attempt {
-        self.started = self.began.elapsed();
-        self.safe_until = self.started.saturating_add(repeatable_for);
-        let left = self.limit.saturating_sub(self.started);
-        // Giving up on a reply is useful only if there is time left for another try.
-        let patience = Some(self.patience).filter(|patience| *patience * 3 / 2 < left.min(repeatable_for));
-        Attempt { began: Instant::now(), within: left.max(MIN_TRY), patience }
-    }
-
-    /// Pauses before the next try, or returns the error for the caller.
-    pub(super) async fn after(&mut self, error: Error) -> Result<(), Error> {
-        self.note(&error);
-        if is_outage(&error) && self.pause().await {
-            return Ok(());
-        }
-        // The last error must not suggest that nothing was stored if an earlier try may have been.
-        Err(self.uncertain.take().unwrap_or(error))
-    }
-
-    pub(super) fn note(&mut self, error: &Error) {
-        if error.may_have_been_carried_out() && self.uncertain.is_none() {
-            self.uncertain = Some(error.clone());
-            self.limit = self.limit.min(self.safe_until);
-        }
-    }
-
-    /// Returns whether there is time for another try.
-    pub(super) async fn pause(&mut self) -> bool {
-        if self.began.elapsed() >= self.started + self.patience {
-            self.patience *= 2;
-        }
-        self.failures = self.failures.saturating_add(1);
-        let pause = BACKOFF.jittered(self.failures, fastrand::f64());
-        let has_time = self.began.elapsed() + pause < self.limit;
-        if has_time {
+            if began.elapsed() >= patience {
+                patience *= 2;
+            }
+            failures = failures.saturating_add(1);
+            let pause = BACKOFF.jittered(failures, fastrand::f64());
+            if !is_outage(&error) || self.began.elapsed() + pause >= self.limit {
+                // The last error must not suggest that nothing has changed if an earlier try may have taken effect.
+                return Err(self.uncertain.take().unwrap_or(error));
+            }
             sleep(pause).await;
         }
-        has_time
     }
 }
 
@@ -104,20 +67,13 @@ pub(super) fn is_outage(error: &Error) -> bool {
 pub(super) struct Attempt {
     began: Instant,
     within: Duration,
-    patience: Option<Duration>,
+    pub(super) patience: Option<Duration>,
 }
 
 impl Attempt {
-    /// Runs a step that cannot store or cancel a job.
+    /// Runs a step that cannot cancel a job.
     pub(super) async fn prepare<T>(self, step: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         self.call(step).await.map_err(Error::without_effect)
-    }
-
-    /// Connects before the call, so that running out of time here leaves no doubt about the job.
-    pub(super) async fn connect(self, queue: &Queue) -> Result<RpcClient, Error> {
-        let client = queue.hqueue.client().with_patience(self.patience);
-        self.prepare(async { Ok(client.local_address().await?) }).await?;
-        Ok(client)
     }
 
     pub(super) async fn call<T>(self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
@@ -166,28 +122,12 @@ impl<'a> Wait<'a> {
 mod tests {
     use super::*;
 
-    /// Fails with each error in turn, and then succeeds.
-    async fn run(repeatable_for: Duration, errors: &[Error]) -> Result<(), Error> {
-        let mut retry = Retry::new(Duration::MAX);
-        for error in errors {
-            retry.begin(repeatable_for);
-            retry.after(error.clone()).await?;
-        }
-        Ok(())
-    }
-
-    #[tokio::test]
-    async fn a_try_that_may_have_taken_effect_is_repeated_only_while_that_is_safe() {
-        let lost = Error::Unknown("lost".to_owned());
-        let errors = [Error::Unreachable("down".to_owned()), lost.clone()];
-        assert_eq!(run(Duration::MAX, &errors).await, Ok(()));
-        assert_eq!(run(Duration::ZERO, &errors).await, Err(lost));
-    }
-
     #[tokio::test]
     async fn a_later_error_does_not_hide_an_unknown_outcome() {
         let lost = Error::Unknown("lost".to_owned());
         let full = Error::Refused { code: ErrorCode::NoSpace, message: "full".to_owned() };
-        assert_eq!(run(Duration::MAX, &[lost.clone(), full]).await, Err(lost));
+        let errors = std::cell::RefCell::new(vec![lost.clone(), full]);
+        let fail = |_| async { Err::<(), _>(errors.borrow_mut().remove(0)) };
+        assert_eq!(Retry::new(Duration::MAX).run(fail).await, Err(lost));
     }
 }

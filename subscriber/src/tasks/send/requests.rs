@@ -1,0 +1,87 @@
+//! Makes one call for jobs that are delayed, idempotent or named. Each is a request of its own, and has no sequence number.
+
+use std::time::{Duration, SystemTime};
+
+use hqueue_protocol::client::{FIRST_PATIENCE, RpcClient};
+use hqueue_protocol::rpc::{Method, PublishMany};
+use hqueue_protocol::stored::{PublishOptions, PublishPart};
+
+use super::calls::Call;
+use crate::put::{Job, MIN_TRY, PutArgs, read_outcomes};
+use crate::queue::call_publish;
+use crate::{Error, Published, Queue};
+
+/// A queue remembers an idempotency key for this long by default.
+pub(in crate::tasks) const DEFAULT_WINDOW: Duration = Duration::from_secs(120);
+/// The time that a repeat may take to reach the broker, which is the timeout of a call.
+const TRANSIT: Duration = Duration::from_secs(30);
+/// Longer than any caller waits, but short enough to add to an instant.
+const ALWAYS: Duration = Duration::from_secs(366 * 86_400);
+
+type Outcomes = Vec<Result<Published, Error>>;
+/// There are no outcomes if the broker lacks the method for several jobs.
+pub(super) type Answer = (Call, Option<Outcomes>);
+
+/// How long after a try that may have stored a job another one cannot store it twice.
+pub(super) fn repeatable_for(options: &PublishOptions) -> Duration {
+    let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs());
+    let until = |ms| millis(ms).saturating_sub(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+    let remembered_for = match &options.naming {
+        None => DEFAULT_WINDOW,
+        Some(naming) if naming.is_schedule() => ALWAYS,
+        // The release of a job frees its name.
+        Some(_) => options.delay_ms.map(millis).or(options.deliver_at_ms.map(until)).unwrap_or_default(),
+    };
+    remembered_for.min(ALWAYS).saturating_sub(TRANSIT)
+}
+
+pub(super) async fn send(queue: Queue, mut call: Call) -> Answer {
+    let patience_of = |job: &Job| {
+        let patience = FIRST_PATIENCE.saturating_mul(2_u32.saturating_pow(job.tries.silences));
+        let left = job.ticket.time_left(call.began);
+        // Giving up on a reply is useful only if there is time left for another try.
+        let can_repeat = patience * 3 / 2 < job.options.as_deref().map_or(left, repeatable_for).min(left);
+        if can_repeat { patience } else { left.max(MIN_TRY) }
+    };
+    let patience = call.jobs.iter().map(patience_of).max();
+    let result = exchange(&queue.hqueue.client().with_patience(patience), &queue, &call).await;
+    if result.is_err() && Some(call.began.elapsed()) >= patience {
+        call.jobs.iter_mut().for_each(|job| job.tries.silences += 1);
+    }
+    let outcomes = result.unwrap_or_else(|error| Some(vec![Err(error); call.jobs.len()]));
+    (call, outcomes)
+}
+
+async fn exchange(client: &RpcClient, queue: &Queue, call: &Call) -> Result<Option<Outcomes>, Error> {
+    let mut args = Vec::new();
+    PublishPart::write_call_head(&mut args, queue.name().as_bytes(), call.jobs.len());
+    for (job, options) in call.jobs.iter().filter_map(|job| Some((job, job.options.as_deref()?))) {
+        // The broker places a key, because it recognizes a repeat even after partitions were added.
+        let partition = job.tries.partition.filter(|_| job.key.is_none());
+        let mut request = queue.encode(std::slice::from_ref(&job.message), None, PutArgs::extra_for(options))?;
+        if !call.is_shared {
+            return Ok(Some(vec![Ok(call_publish(client, options, request.as_publish(partition, options), 1).await?)]));
+        }
+        request.write_request(&mut args, partition, options);
+    }
+    args.push(0);
+    let body = match client.call_encoded(PublishMany::NAME, args.into()).await {
+        Err(error) if error.is_unknown_method() => return Ok(None),
+        body => body?,
+    };
+    let outcomes = read_outcomes(&body, &vec![1; call.jobs.len()])?;
+    Ok(Some(outcomes.into_iter().map(|outcome| outcome.map_err(Error::refused)).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_named_job_is_repeated_only_before_it_is_due() {
+        let named = || crate::PublishOptions::new().name("n");
+        assert_eq!(repeatable_for(&named().delay(TRANSIT * 5).0), TRANSIT * 4);
+        assert_eq!(repeatable_for(&named().deliver_at(SystemTime::UNIX_EPOCH).0), Duration::ZERO);
+        assert_eq!(repeatable_for(&named().cron("@daily").0) + TRANSIT, ALWAYS);
+    }
+}
