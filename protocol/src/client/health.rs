@@ -99,11 +99,16 @@ impl Health {
 pub(super) struct IdlePing(Option<(ReplyReceiver, Instant)>);
 
 impl IdlePing {
+    pub(super) async fn send(&mut self, connection: &Connection) -> Result<(), ClientError> {
+        let reply = connection.start(Ping::NAME, Bytes::from_static(&[0])).await?;
+        self.0 = Some((reply, Instant::now() + IDLE_PING_TIMEOUT));
+        Ok(())
+    }
+
     /// Returns whether the connection can be used. Any reply proves that, including an error. Cancel-safe.
     pub(super) async fn confirm(&mut self, connection: &Connection) -> bool {
-        if connection.is_idle() {
-            let Ok(reply) = connection.start(Ping::NAME, Bytes::from_static(&[0])).await else { return false };
-            self.0 = Some((reply, Instant::now() + IDLE_PING_TIMEOUT));
+        if connection.is_idle() && self.send(connection).await.is_err() {
+            return false;
         }
         let Some((reply, deadline)) = &mut self.0 else { return true };
         let reply = timeout_at(*deadline, reply).await;

@@ -291,6 +291,7 @@ impl RpcClient {
 
     async fn start_after(&self, earlier: &Pipeline, method: &'static str, args: Bytes) -> Result<PendingCall, ClientError> {
         let deadline = Instant::now() + self.call_timeout;
+        let mut early = self.send_with_ping(method, &args).await;
         loop {
             let connection = match timeout_at(deadline, self.connection()).await {
                 Ok(connection) => earlier.silent_connection().map_or(connection, Ok)?,
@@ -300,6 +301,9 @@ impl RpcClient {
                 }
             };
             let start = async {
+                if let Some((_, receiver)) = early.take().filter(|(pinged, _)| Arc::ptr_eq(pinged, &connection)) {
+                    return Some(receiver);
+                }
                 if self.shared.reorders.load(Ordering::Relaxed) {
                     connection.reorder_replies().await;
                 }

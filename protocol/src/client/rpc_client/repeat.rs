@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::{PendingCall, RpcClient};
-use crate::client::connection::Connection;
+use crate::client::connection::{Connection, ReplyReceiver};
 use crate::client::{ClientError, FIRST_PATIENCE, health};
 use crate::generated::TErrorCode;
 use crate::rpc::{DescribeQueue, GetQueueLocations, Method};
@@ -52,6 +52,18 @@ impl RpcClient {
         let call = self.start_after(pipeline, method, args).await?;
         pipeline.0 = Arc::downgrade(&call.connection);
         Ok(call)
+    }
+
+    /// Sends a lookup directly behind the ping of an idle connection, which saves a round trip if that connection still works.
+    pub(super) async fn send_with_ping(&self, method: &'static str, args: &Bytes) -> Option<(Arc<Connection>, ReplyReceiver)> {
+        if !LOOKUPS.contains(&method) || !self.shared.health.pings_idle.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut slot = self.shared.slot.try_lock().ok()?;
+        let connection = slot.connection.clone().filter(|connection| connection.is_idle() && !connection.is_expired())?;
+        slot.idle_ping.send(&connection).await.ok()?;
+        let receiver = connection.start(method, args.clone()).await.ok()?;
+        Some((connection, receiver))
     }
 
     /// Waits for the reply to `call`, or to a repeat of it.
