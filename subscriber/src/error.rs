@@ -10,6 +10,9 @@ use hqueue_protocol::generated::{HQueueError, TErrorCode, TErrorReason};
 /// neither gain a field nor become another variant. Only this file writes and reads the mark.
 const NO_EFFECT: &str = " (the request had no effect)";
 
+/// The opposite mark, for a refusal whose code would rule out an effect.
+const EARLIER_EFFECT: &str = "; an earlier attempt may have been carried out";
+
 /// Why an operation failed, or may have failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -83,7 +86,8 @@ impl Error {
     #[must_use]
     pub const fn may_have_been_carried_out(&self) -> bool {
         match self {
-            Self::Refused { message, .. } if has_no_effect(message.as_str()) => false,
+            Self::Refused { message, .. } if has_mark(message.as_str(), NO_EFFECT) => false,
+            Self::Refused { message, .. } if has_mark(message.as_str(), EARLIER_EFFECT) => true,
             Self::Refused { code, .. } => !matches!(
                 code,
                 ErrorCode::Invalid
@@ -146,18 +150,33 @@ impl Error {
         }
     }
 
+    /// The same failure, after an attempt whose outcome is unknown.
+    pub(crate) fn after_unknown(self) -> Self {
+        match self {
+            Self::Unknown(_) | Self::Protocol(_) => self,
+            Self::Refused { code: ErrorCode::Busy, .. } if self.may_have_been_carried_out() => self,
+            Self::Refused { code: ErrorCode::TooLarge, .. } => self.with_earlier_effect(),
+            _ => Self::Unknown(format!("{self}{EARLIER_EFFECT}")),
+        }
+    }
+
+    /// Like [`after_unknown`](Self::after_unknown), but any refusal keeps its code.
+    pub(crate) fn with_earlier_effect(self) -> Self {
+        match self {
+            Self::Refused { code, message } => Self::Refused { code, message: message + EARLIER_EFFECT },
+            other => other.after_unknown(),
+        }
+    }
+
     /// A reply, or what stands in it, cannot be understood.
     pub(crate) fn bad_reply(method: &str, reason: impl fmt::Display) -> Self {
         Self::Protocol(format!("the broker's reply to {method} cannot be read: {reason}"))
     }
 }
 
-const fn has_no_effect(message: &str) -> bool {
+const fn has_mark(message: &str, mark: &str) -> bool {
     // `ends_with` is not const.
-    match message.as_bytes().last_chunk::<{ NO_EFFECT.len() }>() {
-        Some(end) => end.eq_ignore_ascii_case(NO_EFFECT.as_bytes()),
-        None => false,
-    }
+    message.as_bytes().split_at(message.len().saturating_sub(mark.len())).1.eq_ignore_ascii_case(mark.as_bytes())
 }
 
 impl From<TErrorCode> for ErrorCode {

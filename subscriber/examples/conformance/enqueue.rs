@@ -19,6 +19,13 @@ pub async fn one(tasks: &Tasks, line: &str) -> Result<Option<Published>, Error> 
         tasks.enqueue_in(task.job_with(&argument, &options), print_statement).await.map_err(invalid)?;
         return Ok(None);
     }
+    if line.contains(" transaction=autocommit") {
+        tasks
+            .enqueue_in(task.job_with(&argument, &options), tokio_postgres::client::Client::execute_raw)
+            .await
+            .map_err(invalid)?;
+        return Ok(None);
+    }
     tasks.enqueue_with(&task, &argument, &options).await.map(Some)
 }
 
@@ -34,15 +41,14 @@ pub async fn together(tasks: &Tasks, file: &str) -> Result<(), Error> {
 
 pub async fn many(tasks: &Tasks, file: &str) -> Result<usize, Error> {
     let text = read_to_string(file).map_err(invalid)?;
-    // In Rust a transaction is not an option of a job, so an application enqueues such jobs in a loop.
-    if text.contains(IN_TRANSACTION) {
-        for line in text.lines() {
-            one(tasks, line).await?;
-        }
-        return Ok(text.lines().count());
-    }
     let lines = text.lines().map(parse).collect::<Result<Vec<_>, _>>()?;
     let jobs = lines.iter().map(|(task, argument, options)| task.job_with(argument, options));
+    if text.contains(IN_TRANSACTION) {
+        for (sql, parameters) in tasks.outbox_statements(jobs)? {
+            print_statement(sql, parameters).await.map_err(invalid)?;
+        }
+        return Ok(lines.len());
+    }
     tasks.enqueue_many(jobs).await.map_err(|error| {
         println!("taken {}", error.taken);
         for failed in &error.failed {
@@ -64,6 +70,19 @@ async fn print_statement(sql: &str, parameters: Vec<Option<String>>) -> Result<(
     Ok(())
 }
 
+/// The SDK recognizes a connection by the name of its type.
+mod tokio_postgres {
+    pub mod client {
+        pub struct Client;
+
+        impl Client {
+            pub async fn execute_raw(sql: &str, parameters: Vec<Option<String>>) -> Result<(), std::convert::Infallible> {
+                crate::enqueue::print_statement(sql, parameters).await
+            }
+        }
+    }
+}
+
 fn parse(line: &str) -> Result<(Task<Argument>, Argument, JobOptions), Error> {
     let mut words = line.split(' ');
     let task = task_named(words.next().unwrap_or_default());
@@ -75,7 +94,7 @@ fn add_option(options: JobOptions, word: &str) -> Result<JobOptions, Error> {
     Ok(match option(word) {
         ("key", key) => options.key(key),
         ("idempotency", key) => options.idempotency_key(key),
-        ("transaction", "fake") => options,
+        ("transaction", "fake" | "autocommit") => options,
         ("name", name) => options.name(name),
         ("delay", time) => options.delay(millis(time)?),
         ("every", time) => options.every(millis(time)?),

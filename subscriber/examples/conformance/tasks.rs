@@ -30,6 +30,9 @@ pub async fn run(queue: &str, declarations: &[&str]) -> Result<(), Error> {
     if let Some(time) = variable("RETRY_MS") {
         tasks = tasks.retry_for(millis(&time)?);
     }
+    if let Some(window) = variable("DEDUP_MS") {
+        tasks = tasks.dedup_window(millis(&window)?)?;
+    }
     let script = Script::default();
     let worker = declarations.iter().try_fold(tasks.worker(), |worker, text| declare(worker, text, script.clone()))?;
     let (start, started) = oneshot::channel::<String>();
@@ -50,7 +53,7 @@ pub async fn run(queue: &str, declarations: &[&str]) -> Result<(), Error> {
         }
     };
     let calls = async {
-        interpret(&tasks, start).await;
+        interpret(tasks, start).await;
         input_ended.cancel();
         Ok(())
     };
@@ -116,11 +119,11 @@ fn configure(worker: Worker, settings: &str) -> Result<Worker, Error> {
     Ok(words.filter(|word| *word != END_IF_HUNG).map(option).fold(worker, |worker, (name, value)| worker.option(name, value)))
 }
 
-async fn interpret(tasks: &Tasks, start: oneshot::Sender<String>) {
+async fn interpret(mut tasks: Tasks, start: oneshot::Sender<String>) {
     let mut start = Some(start);
     let mut lines = input();
     while let Some(line) = lines.recv().await {
-        match call(tasks, &line.split(' ').collect::<Vec<_>>(), &mut start).await {
+        match call(&mut tasks, &line.split(' ').collect::<Vec<_>>(), &mut start).await {
             Ok(Some(result)) => println!("return {result}"),
             Ok(None) => println!("return"),
             Err(error) if line.starts_with("enqueue ") => println!("raise {}", enqueue::describe(&error)),
@@ -129,7 +132,7 @@ async fn interpret(tasks: &Tasks, start: oneshot::Sender<String>) {
     }
 }
 
-async fn call(tasks: &Tasks, words: &[&str], start: &mut Option<oneshot::Sender<String>>) -> Result<Option<String>, Error> {
+async fn call(tasks: &mut Tasks, words: &[&str], start: &mut Option<oneshot::Sender<String>>) -> Result<Option<String>, Error> {
     match words {
         ["enqueue", job @ ..] => {
             let receipt = enqueue::one(tasks, &job.join(" ")).await?;
@@ -140,7 +143,11 @@ async fn call(tasks: &Tasks, words: &[&str], start: &mut Option<oneshot::Sender<
             Ok(Some(receipt.map_or_else(|| "-".to_owned(), |receipt| receipt.job_id())))
         }
         ["status", job_id] => Ok(Some(status_words(tasks.status(job_id).await.inspect_err(|error| eprintln!("{error}"))?))),
-        ["together", file] => enqueue::together(tasks, file).await.map(|()| None),
+        ["record"] => {
+            *tasks = Tasks::recording().0;
+            Ok(None)
+        }
+        ["together" | "in-order", file] => enqueue::together(tasks, file).await.map(|()| None),
         ["many", file] => enqueue::many(tasks, file).await.map(|count| Some(count.to_string())),
         ["cancel", name, key @ ..] => {
             tasks.cancel(name, key.first().copied()).await.map(|was_pending| Some(was_pending.to_string()))

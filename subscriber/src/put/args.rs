@@ -136,13 +136,13 @@ impl PutArgs {
         out.push(0);
     }
 
-    /// Copies the first and the second half of the messages.
-    pub(super) fn halves(&self) -> [Self; 2] {
+    /// Copies the first `count` messages, and the others.
+    pub(super) fn split(&self, count: u32) -> [Self; 2] {
         let (messages, mut middle) = (self.messages(), 0);
         // These bytes were written by `push`, so they are valid.
-        (0..self.count / 2).for_each(|_| _ = skip::<Binary>(messages, &mut middle, Kind::Struct, 1));
+        (0..count).for_each(|_| _ = skip::<Binary>(messages, &mut middle, Kind::Struct, 1));
         let (first, second) = messages.split_at(middle);
-        [(first, self.count / 2), (second, self.count.div_ceil(2))].map(|(messages, count)| {
+        [(first, count), (second, self.count - count)].map(|(messages, count)| {
             let mut half = Self::new(Arc::clone(&self.queue), PUBLISH_OVERHEAD, messages.len());
             half.bytes.put_slice(messages);
             Self { count, ..half }

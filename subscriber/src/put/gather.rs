@@ -132,15 +132,17 @@ impl Batch {
         Self { partition, created, args, outcome: Settler::default(), held_bytes: 0, callers: Vec::new(), jobs: Vec::new() }
     }
 
-    pub(super) fn split(self) -> [Self; 2] {
+    pub(super) fn split(self, count: u32) -> [Self; 2] {
         let mut callers = self.callers.iter().flat_map(|(caller, count)| std::iter::repeat_n((*caller, 1), *count));
-        let [mut first, mut second] = self.args.halves().map(|args| {
+        let [mut first, mut second] = self.args.split(count).map(|args| {
             let callers = callers.by_ref().take(args.count() as usize).collect();
             Self { created: self.created, callers, ..Self::new(self.partition, args) }
         });
         let mut jobs = self.jobs.into_iter();
         first.jobs = jobs.by_ref().take(first.args.count() as usize).collect();
         second.jobs = jobs.collect();
+        first.outcome.sent = self.outcome.sent;
+        second.outcome.sent = self.outcome.sent;
         first.held_bytes = first.args.byte_len().min(self.held_bytes);
         second.held_bytes = self.held_bytes - first.held_bytes;
         self.outcome.outcome.split(first.args.count() as usize, [&first, &second].map(|half| Arc::clone(&half.outcome.outcome)));

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::{NewMessage, Published};
-use crate::error::Error;
+use crate::error::{Error, ErrorCode};
 
 /// Even the last try gets the 3 s that connecting may take, and time for the call.
 pub(crate) const MIN_TRY: Duration = Duration::from_secs(5);
@@ -141,12 +141,18 @@ impl Ticket {
         !state.is_withdrawn && state.jobs.get_mut(self.1).map(|(_, is_tried)| *is_tried = true).is_some()
     }
 
-    /// An error does not replace one that says that the job may be stored.
+    /// Once the job may be stored, every error says so. Only a refusal of its content adds to the first one.
     pub(crate) fn end_try(&self, result: Result<Published, Error>) {
         if let Some((latest, is_tried)) = self.0.state.lock().jobs.get_mut(self.1) {
             *is_tried = false;
-            if result.is_ok() || !matches!(latest, Some(Err(error)) if error.may_have_been_carried_out()) {
-                *latest = Some(result);
+            let is_in_doubt = matches!(latest, Some(Err(error)) if error.may_have_been_carried_out());
+            match result {
+                Err(error) if is_in_doubt => {
+                    if matches!(error.code(), Some(ErrorCode::Invalid | ErrorCode::TooLarge)) {
+                        *latest = Some(Err(error.with_earlier_effect()));
+                    }
+                }
+                result => *latest = Some(result),
             }
         }
     }

@@ -30,6 +30,31 @@ pub(super) struct Sequenced {
     pub(super) needs_split: bool,
     /// How long its connection may be silent before it is repeated on another.
     pub(super) patience: Duration,
+    /// If this is a [probe](Self::probe), the other messages of its batch.
+    pub(super) rest: Option<Box<Batch>>,
+}
+
+impl Sequenced {
+    /// Finds out whether a batch that is too large was stored by an earlier attempt, under a higher limit. The probe is its first
+    /// message with the same number, which the broker refuses if it has the whole batch.
+    pub(super) fn probe(self) -> Self {
+        if self.batch.args.count() == 1 {
+            return self;
+        }
+        let [batch, rest] = self.batch.split(1);
+        Self { batch, rest: Some(Box::new(rest)), may_be_stored: false, ..self }
+    }
+
+    /// Separates a probe from the other messages, which inherit its number.
+    pub(super) fn take_rest(&mut self) -> Option<Self> {
+        let batch = *self.rest.take()?;
+        self.may_be_stored = true;
+        Some(Self { batch, last_error: None, rest: None, ..*self })
+    }
+
+    pub(super) const fn is_in_doubt(&self) -> bool {
+        self.may_be_stored || self.rest.is_some()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +87,7 @@ impl Lane {
             may_be_stored: false,
             needs_split: false,
             patience: FIRST_PATIENCE,
+            rest: None,
         }
     }
 
@@ -98,7 +124,9 @@ impl Lane {
     /// their old numbers, and can be given new ones.
     pub(super) fn split(&mut self, Sequenced { batch, partition, .. }: Sequenced) {
         let later = std::mem::take(&mut self.waiting).into_values().map(|later| later.batch);
-        for batch in batch.split().into_iter().chain(later) {
+        let middle = batch.args.count() / 2;
+        let parts = if middle == 0 { vec![batch] } else { batch.split(middle).into() };
+        for batch in parts.into_iter().chain(later) {
             let batch = self.assign(batch, partition);
             self.defer(batch);
         }

@@ -24,5 +24,5 @@ pub use self::outcome::PendingPut;
 pub use self::producer::{Producer, ProducerOptions};
 pub use self::publish::{IfPending, PublishOptions, Published};
 pub(crate) use self::result::{read_outcomes, read_published, read_put_result};
-pub(crate) use self::routes::Routes;
+pub(crate) use self::routes::owner_of;
 pub(crate) use self::sender::Sender;

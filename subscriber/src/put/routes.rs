@@ -41,7 +41,7 @@ struct Located {
 pub(crate) struct Routes {
     pub(crate) queue: Queue,
     /// By partition; an empty address if there is no owner.
-    owners: Vec<String>,
+    pub(crate) owners: Vec<String>,
     links: Links,
     /// The cluster that every connection of the links must lead to.
     identity: Option<Arc<Identity>>,
@@ -77,7 +77,7 @@ impl Routes {
         Ok(())
     }
 
-    pub(crate) fn partitions(&self) -> usize {
+    pub(super) fn partitions(&self) -> usize {
         self.owners.len()
     }
 
@@ -205,7 +205,7 @@ impl Routes {
         self.owners = owners;
     }
 
-    pub(crate) fn owner(&self, partition: i16) -> &str {
+    pub(super) fn owner(&self, partition: i16) -> &str {
         owner_of(&self.owners, partition)
     }
 
@@ -214,7 +214,7 @@ impl Routes {
     }
 }
 
-fn owner_of(owners: &[String], partition: i16) -> &str {
+pub(crate) fn owner_of(owners: &[String], partition: i16) -> &str {
     usize::try_from(partition).ok().and_then(|index| owners.get(index)).map_or("", String::as_str)
 }
 

@@ -181,9 +181,10 @@ impl Sender {
     }
 
     /// A batch of jobs is repeated only while a caller waits for it.
-    fn time_left(&self, batch: &Batch) -> Duration {
+    fn time_left(&self, Sequenced { batch, rest, .. }: &Sequenced) -> Duration {
         let now = Instant::now();
-        let wanted_for = batch.jobs.iter().map(|job| job.ticket.time_left(now)).max();
+        let jobs = batch.jobs.iter().chain(rest.iter().flat_map(|rest| &rest.jobs));
+        let wanted_for = jobs.map(|job| job.ticket.time_left(now)).max();
         self.retry_for.saturating_sub(now - batch.created).min(wanted_for.unwrap_or(Duration::MAX))
     }
 
@@ -270,7 +271,7 @@ impl Sender {
             job.ticket.begin_try(now);
         }
         match next.last_error.take().or_else(|| self.expired(&next.batch)) {
-            Some(error) if self.time_left(&next.batch).is_zero() => self.fail(next, error),
+            Some(error) if self.time_left(&next).is_zero() => self.fail(next, error),
             _ => self.send(next).await,
         }
     }
@@ -285,7 +286,7 @@ impl Sender {
 
     async fn send(&mut self, mut sent: Sequenced) {
         let is_legacy = self.begin(&mut sent).is_legacy();
-        let (kind, args) = if self.retry_for.is_zero() || (is_legacy && !sent.may_be_stored) {
+        let (kind, args) = if self.retry_for.is_zero() || (is_legacy && !sent.is_in_doubt()) {
             (CallKind::Plain, sent.batch.args.as_put(sent.partition))
         } else {
             (CallKind::One, sent.batch.args.as_publish(Some(sent.partition), &self.options))
@@ -308,7 +309,7 @@ impl Sender {
     async fn call(&mut self, kind: CallKind, args: Bytes, sent: Vec<Sequenced>) {
         let Some(slot @ (_, partition)) = slot_of(&sent) else { return };
         // Giving up on a reply is useful only if there is time left for a retry.
-        let leaves_time = |patience: &Duration| sent.iter().all(|sent| *patience * 3 / 2 < self.time_left(&sent.batch));
+        let leaves_time = |patience: &Duration| sent.iter().all(|sent| *patience * 3 / 2 < self.time_left(sent));
         let longest = sent.iter().map(|sent| sent.patience).max();
         // Once its callers have given up, a batch of jobs must not hold up the next one.
         let last_wait = longest.filter(|_| self.is_for_jobs).map(|patience| MIN_TRY.max(patience * 3 / 2));
@@ -347,11 +348,14 @@ impl Sender {
             // A full queue is the caller's to handle: it may stay full for days.
             Verdict::Failed(error) if !is_plain && may_be_for_one_message(&error, &sent.batch) => {
                 lane.finish(sent.sequence, false);
+                if error.code() == Some(ErrorCode::TooLarge) && sent.is_in_doubt() {
+                    return self.probe(sent, error);
+                }
                 sent.needs_split = lane.should_split(&sent, &error);
                 return if sent.needs_split { self.defer(sent) } else { self.fail(sent, error) };
             }
             Verdict::Failed(error) => Err(error),
-            Verdict::LacksSequences(error) if sent.may_be_stored => Err(error),
+            Verdict::LacksSequences(error) if sent.is_in_doubt() => Err(error),
             Verdict::LacksSequences(_) | Verdict::LacksMany => {
                 if matches!(verdict, Verdict::LacksMany) {
                     self.lacked_many = Some(Instant::now());
@@ -364,14 +368,20 @@ impl Sender {
         };
         lane.finish(sent.sequence, result.is_err());
         // Jobs that are certainly not stored can be withdrawn or moved, unless the rest of a split batch would overtake them.
-        let can_return = self.is_for_jobs && !sent.may_be_stored && !lane.has_waiting();
+        let can_return = self.is_for_jobs && !sent.is_in_doubt() && !lane.has_waiting();
         match &result {
             _ if self.retry_for.is_zero() || self.is_for_jobs => {}
             Ok(published) => self.routes.succeeded(published),
             Err(error) => self.routes.failed(sent.partition, error),
         }
         match result {
-            Ok(published) => self.settle(sent.batch, Ok(PlacedBatch { partition: published.partition, ids: published.ids })),
+            Ok(published) => {
+                if let Some(rest) = sent.take_rest() {
+                    // The whole batch was not stored, and no longer can be.
+                    self.defer(Sequenced { may_be_stored: false, needs_split: true, ..rest });
+                }
+                self.settle(sent.batch, Ok(PlacedBatch { partition: published.partition, ids: published.ids }));
+            }
             Err(error) if is_plain || !error.is_retryable() => self.fail(sent, error),
             Err(error) if can_return && !error.may_have_been_carried_out() => self.fail(sent, error),
             Err(error) => {
@@ -383,6 +393,20 @@ impl Sender {
                 self.defer(sent);
             }
         }
+    }
+
+    /// Handles a batch or a probe that is too large, but may be stored.
+    fn probe(&mut self, mut rejected: Sequenced, error: Error) {
+        if rejected.batch.args.count() > 1 {
+            return self.defer(rejected.probe());
+        }
+        // If the probe itself may be stored, the broker would take the next one for its repeat.
+        if !rejected.may_be_stored
+            && let Some(rest) = rejected.take_rest()
+        {
+            self.defer(rest.probe());
+        }
+        self.fail(rejected, error);
     }
 
     fn defer(&mut self, batch: Sequenced) {
@@ -398,11 +422,11 @@ impl Sender {
         }
     }
 
-    fn fail(&mut self, failed: Sequenced, mut error: Error) {
-        let is_overloaded = error.code() == Some(ErrorCode::Busy) && error.may_have_been_carried_out();
-        if failed.may_be_stored && !error.is_unanswered() && !is_overloaded {
-            error = Error::Unknown(format!("{error}; an earlier attempt may have been carried out"));
+    fn fail(&mut self, mut failed: Sequenced, error: Error) {
+        if let Some(rest) = failed.take_rest() {
+            self.fail(rest, error.clone());
         }
+        let error = if failed.may_be_stored { error.after_unknown() } else { error };
         self.buffer.set_retrying(None);
         self.settle(failed.batch, Err(error));
     }

@@ -8,8 +8,12 @@ use serde::Serialize;
 use super::connection::Connection;
 use super::options::key_of_name;
 use super::put::JobPut;
+use super::send::DEFAULT_WINDOW;
 use super::{JobOptions, Recording, Task, Worker};
 use crate::{Error, HQueue, JobStatus, Published, Queue};
+
+/// The broker's limit.
+const MAX_WINDOW: Duration = Duration::from_secs(24 * 3600);
 
 /// The jobs of one queue. Clones share the connection.
 ///
@@ -56,6 +60,18 @@ impl Tasks {
         self.connection = self.connection.without_feeders();
         self.connection.spec.ttl_seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         self
+    }
+
+    /// Sets how long a queue that this creates remembers an [idempotency key](JobOptions::idempotency_key).
+    ///
+    /// Fails unless the window is from 2 minutes, which is the default and covers the retries of an enqueue, to 24 hours.
+    pub fn dedup_window(mut self, window: Duration) -> Result<Self, Error> {
+        if !(DEFAULT_WINDOW..=MAX_WINDOW).contains(&window) {
+            return Err(Error::Invalid(format!("the deduplication window is {window:?}; expected 2 minutes to 24 hours")));
+        }
+        self.connection = self.connection.without_feeders();
+        self.connection.dedup_window = Some(window);
+        Ok(self)
     }
 
     /// Sets how long an enqueue, a cancel or a status call is retried while the broker is unreachable or restarting. The default is 30 s. The last try

@@ -21,6 +21,7 @@ const DEFAULT_RETRY: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
     pub(super) spec: QueueSpec,
+    pub(super) dedup_window: Option<Duration>,
     pub(super) retry_for: Duration,
     client: Arc<OnceCell<HQueue>>,
     queue: Arc<OnceCell<Queue>>,
@@ -32,6 +33,7 @@ impl Connection {
         let spec = QueueSpec { name, partitions: DEFAULT_PARTITIONS, ttl_seconds: DEFAULT_TTL_SECONDS, ..QueueSpec::default() };
         Self {
             spec,
+            dedup_window: None,
             retry_for: DEFAULT_RETRY,
             client: Arc::new(OnceCell::new_with(client)),
             queue: Arc::default(),
@@ -59,7 +61,7 @@ impl Connection {
     }
 
     pub(super) async fn ensure_queue(&self) -> Result<(), Error> {
-        let options = CreateOptions { for_jobs: true, ..CreateOptions::default() };
+        let options = CreateOptions { for_jobs: true, dedup_window: self.dedup_window, ..CreateOptions::default() };
         match Box::pin(self.client().await?.admin().ensure_queue_with(&self.spec, &options)).await {
             Err(Error::Refused { code: code @ ErrorCode::Forbidden, message }) => {
                 Err(Error::Refused { code, message: format!("cannot find or create queue {}: {message}", self.spec.name) })

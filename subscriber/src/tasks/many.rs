@@ -81,17 +81,17 @@ impl Tasks {
 
 /// Jobs that can be sent at the same time.
 #[derive(Default)]
-struct Chunk {
-    jobs: Vec<JobPut>,
+pub(super) struct Chunk {
+    pub(super) jobs: Vec<JobPut>,
     bytes: usize,
 }
 
 impl Chunk {
-    fn accepts(&self, put: &JobPut) -> bool {
+    pub(super) fn accepts(&self, put: &JobPut) -> bool {
         self.jobs.is_empty() || (self.jobs.len() < CHUNK_JOBS && self.bytes + put.byte_len() <= CHUNK_BYTES)
     }
 
-    fn push(&mut self, put: JobPut) {
+    pub(super) fn push(&mut self, put: JobPut) {
         self.bytes += put.byte_len();
         self.jobs.push(put);
     }

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use hqueue_protocol::key::KEY_HEADER;
+use hqueue_protocol::stored::is_tracing_header;
 use parking_lot::Mutex;
 
 use super::JobOptions;
 use super::options::key_of_name;
 use super::put::JobPut;
-use crate::{Error, IfPending, JobState, JobStatus, MessageId, Published};
+use crate::{Error, ErrorCode, IfPending, JobState, JobStatus, MessageId, Published};
 
 /// The calls to the [`Tasks`](super::Tasks) that [`Tasks::recording`](super::Tasks::recording) has returned. No job runs, and a named
 /// one stays pending until it is cancelled. So a job's status is queued or scheduled, and skipped once it is cancelled or replaced.
@@ -21,21 +24,42 @@ struct Calls {
     cancels: Vec<RecordedCancel>,
     /// The receipts of the pending jobs, by key and name.
     pending: BTreeMap<(String, String), Published>,
-    /// The first receipt for each key and idempotency key.
-    idempotent: BTreeMap<(String, String), Published>,
+    /// The first job for each key and idempotency key. Like a broker, this keeps delayed jobs apart.
+    idempotent: BTreeMap<(String, String, bool), (Content, Published)>,
     /// The state of each job id.
     states: BTreeMap<String, JobState>,
 }
 
+/// What a repeat of an idempotency key must not change.
+#[derive(Debug, PartialEq, Eq)]
+struct Content {
+    task: &'static str,
+    value: Bytes,
+    headers: BTreeMap<String, Bytes>,
+    due: [Option<i64>; 2],
+}
+
+impl Content {
+    fn of(put: &JobPut) -> Self {
+        let headers = put.message.headers.iter().filter(|(name, _)| name != KEY_HEADER && !is_tracing_header(name));
+        let due = [put.publish.0.delay_ms, put.publish.0.deliver_at_ms];
+        Self { task: put.task, value: put.message.value.clone(), headers: headers.cloned().collect(), due }
+    }
+}
+
 impl Calls {
-    fn receipt_for(&mut self, put: &JobPut) -> Published {
+    fn receipt_for(&mut self, put: &JobPut) -> Result<Published, Error> {
         let options = &put.options;
         let name = options.identity().map(|(key, name)| (key.to_owned(), name.to_owned()));
-        let once = options.idempotency_key.clone().map(|key| (put.key.clone(), key));
+        let once = options.idempotency_key.clone().map(|key| (put.key.clone(), key, options.has_time()));
         let kept = name.as_ref().filter(|_| options.if_pending == IfPending::Keep).and_then(|name| self.pending.get(name));
         let repeated = once.as_ref().and_then(|once| self.idempotent.get(once));
-        if let Some(original) = kept.or(repeated) {
-            return Published { duplicate: true, replaced: false, ..original.clone() };
+        if repeated.is_some_and(|(content, _)| *content != Content::of(put)) {
+            let message = "the idempotency key was already used for different content".to_owned();
+            return Err(Error::Refused { code: ErrorCode::Invalid, message });
+        }
+        if let Some(original) = kept.or(repeated.map(|(_, receipt)| receipt)) {
+            return Ok(Published { duplicate: true, replaced: false, ..original.clone() });
         }
         let number = i64::try_from(self.jobs.len()).unwrap_or(i64::MAX);
         let is_delayed = options.has_time() || options.name.is_some();
@@ -47,8 +71,8 @@ impl Calls {
         };
         self.states.insert(receipt.job_id(), if is_delayed { JobState::Scheduled } else { JobState::Queued });
         self.pending.extend(name.map(|name| (name, receipt.clone())));
-        self.idempotent.extend(once.map(|once| (once, receipt.clone())));
-        receipt
+        self.idempotent.extend(once.map(|once| (once, (Content::of(put), receipt.clone()))));
+        Ok(receipt)
     }
 
     fn cancel(&mut self, name: &(String, String)) -> bool {
@@ -66,7 +90,7 @@ pub struct RecordedJob {
     /// The JSON object that a worker would get.
     pub arguments: serde_json::Value,
     pub options: JobOptions,
-    /// It was passed to `enqueue_in`.
+    /// It was passed to `enqueue_in` or `outbox_statements`.
     pub in_transaction: bool,
 }
 
@@ -99,7 +123,7 @@ impl Recording {
         let JobPut { options, message, .. } = put;
         let arguments = serde_json::from_slice(&message.value).map_err(|error| Error::Invalid(error.to_string()))?;
         let mut calls = self.0.lock();
-        let published = calls.receipt_for(put);
+        let published = calls.receipt_for(put)?;
         calls.jobs.push(RecordedJob { task: put.task.to_owned(), arguments, options: options.clone(), in_transaction });
         Ok(published)
     }

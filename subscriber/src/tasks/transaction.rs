@@ -1,8 +1,12 @@
-//! Enqueues a job through the outbox, in the application's PostgreSQL transaction.
+//! Enqueues jobs through the outbox, in the application's PostgreSQL transaction.
+
+use std::any::type_name;
+use std::sync::Once;
 
 use hqueue_protocol::key::KEY_HEADER;
 use serde_json::{Map, Value};
 
+use super::many::Chunk;
 use super::put::JobPut;
 use super::{NewJob, Tasks};
 use crate::Error;
@@ -10,6 +14,17 @@ use crate::Error;
 /// Every parameter is text, which any driver can bind. The last two are a delay and a time, in milliseconds.
 const STATEMENT: &str = "SELECT hqueue_outbox.put($1::text, $2::text, $3::text, key => $4::text, headers => $5::text::jsonb, \
     delay => coalesce($6::text::float8, $7::text::float8 - 1000 * extract(epoch FROM clock_timestamp())) * interval '1 millisecond')";
+
+/// Takes the queue, and a JSON array with the other parameters of [`STATEMENT`] for each job. So a driver prepares it only once.
+const BULK_STATEMENT: &str = "SELECT hqueue_outbox.put($1::text, job->>0, job->>1, key => job->>2, headers => (job->>3)::jsonb, \
+    delay => coalesce((job->>4)::float8, (job->>5)::float8 - 1000 * extract(epoch FROM clock_timestamp())) * interval '1 millisecond') \
+    FROM jsonb_array_elements($2::text::jsonb) WITH ORDINALITY AS jobs (job, place) ORDER BY place";
+
+/// The types that commit each statement at once, as they appear in the name of a driver's future.
+const AUTO_COMMITTING: [&str; 2] = ["tokio_postgres::client::Client", "sqlx_core::pool::Pool"];
+
+type Statement = (&'static str, Vec<Option<String>>);
+type Row = [Option<String>; 6];
 
 /// Why [`Tasks::enqueue_in`] has failed.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +43,7 @@ impl Tasks {
     ///
     /// `execute` gets one statement and its parameters, and runs it in the transaction. With `tokio-postgres`, pass
     /// `|sql, parameters| transaction.execute_raw(sql, parameters)`. A recording does not call it.
+    /// A pool or a plain connection commits the job at once. That causes one warning if the type of the future shows it.
     ///
     /// This does not connect to a broker, so there is no message id. The job cannot have a name, a schedule or an idempotency key.
     pub async fn enqueue_in<T, E, F: Future<Output = Result<T, E>>>(
@@ -35,27 +51,70 @@ impl Tasks {
         job: NewJob,
         execute: impl FnOnce(&'static str, Vec<Option<String>>) -> F,
     ) -> Result<(), TransactionError<E>> {
-        let options = &job.options;
-        if options.name.is_some() || options.is_schedule() || options.idempotency_key.is_some() {
-            return Err(Error::Invalid("a transaction excludes a name, a schedule and an idempotency key".to_owned()).into());
-        }
-        let put = JobPut::of(&job)?;
-        let parameters = parameters(self.queue_name(), &put)?;
-        match &self.recording {
-            Some(recording) => _ = recording.enqueue(&put, true)?,
-            None => _ = execute(STATEMENT, parameters).await.map_err(TransactionError::Database)?,
+        let put = put_of(&job)?;
+        let parameters = [Some(self.queue_name().to_owned())].into_iter().chain(row(&put)?).collect();
+        if let Some(recording) = &self.recording {
+            recording.enqueue(&put, true)?;
+        } else {
+            execute(STATEMENT, parameters).await.map_err(TransactionError::Database)?;
+            warn_of_auto_commit(self.queue_name(), type_name::<F>());
         }
         Ok(())
     }
+
+    /// Returns the statements that enqueue many jobs, with their parameters. Run them in order, in your transaction.
+    ///
+    /// Each has about 1,000 jobs or 1 MiB. The rules of [`enqueue_in`](Self::enqueue_in) apply. A recording lists the jobs, and
+    /// returns no statement.
+    pub fn outbox_statements(&self, jobs: impl IntoIterator<Item = NewJob>) -> Result<Vec<Statement>, Error> {
+        let mut statements = Vec::new();
+        for (chunk, rows) in chunks_of(jobs)? {
+            if let Some(recording) = &self.recording {
+                chunk.jobs.iter().try_for_each(|put| recording.enqueue(put, true).map(drop))?;
+            } else {
+                statements.push((BULK_STATEMENT, vec![Some(self.queue_name().to_owned()), Some(Value::from(rows).to_string())]));
+            }
+        }
+        Ok(statements)
+    }
 }
 
-fn parameters(queue: &str, put: &JobPut) -> Result<Vec<Option<String>>, Error> {
+/// A refusal would break programs that do this on purpose.
+fn warn_of_auto_commit(queue: &str, future: &str) {
+    static WARNED: Once = Once::new();
+    if let Some(driver) = AUTO_COMMITTING.iter().find(|driver| future.contains(**driver)) {
+        WARNED.call_once(|| {
+            tracing::warn!(queue, driver, "the job is not in a transaction of the driver, so it may survive a rollback");
+        });
+    }
+}
+
+fn chunks_of(jobs: impl IntoIterator<Item = NewJob>) -> Result<Vec<(Chunk, Vec<Row>)>, Error> {
+    let mut chunks: Vec<(Chunk, Vec<Row>)> = Vec::new();
+    for job in jobs {
+        let put = put_of(&job)?;
+        let (mut chunk, mut rows) = chunks.pop_if(|(chunk, _)| chunk.accepts(&put)).unwrap_or_default();
+        rows.push(row(&put)?);
+        chunk.push(put);
+        chunks.push((chunk, rows));
+    }
+    Ok(chunks)
+}
+
+fn put_of(job: &NewJob) -> Result<JobPut, Error> {
+    let options = &job.options;
+    if options.name.is_some() || options.is_schedule() || options.idempotency_key.is_some() {
+        return Err(Error::Invalid("a transaction excludes a name, a schedule and an idempotency key".to_owned()));
+    }
+    JobPut::of(job)
+}
+
+fn row(put: &JobPut) -> Result<Row, Error> {
     let mut headers = Map::new();
     for (name, value) in put.options.headers.iter().filter(|(name, _)| name != KEY_HEADER) {
         headers.insert(text("a header's name", name.as_bytes())?, text("a header's value", value)?.into());
     }
-    Ok(vec![
-        Some(queue.to_owned()),
+    Ok([
         Some(text("the task's name", put.task.as_bytes())?),
         Some(text("the argument", &put.message.value)?),
         Some(text("the key", put.key.as_bytes())?),

@@ -21,9 +21,18 @@ async fn enqueue(url: &str) {
             tasks.enqueue_in(job, |sql, parameters| tx.execute_raw(sql, parameters)).await
         };
         assert!(matches!(enqueue(JobOptions::new().key("\0")).await, Err(TransactionError::Job(_))));
-        enqueue(JobOptions::new().key("acme").header("region", "eu")).await.unwrap();
-        enqueue(JobOptions::new().delay(HOUR)).await.unwrap();
-        enqueue(JobOptions::new().deliver_at(SystemTime::now() + HOUR)).await.unwrap();
+        let kinds = [
+            JobOptions::new().key("acme").header("region", "eu"),
+            JobOptions::new().delay(HOUR),
+            JobOptions::new().deliver_at(SystemTime::now() + HOUR),
+        ];
+        for options in kinds.clone() {
+            enqueue(options).await.unwrap();
+        }
+        let jobs = kinds.map(|options| CHARGE.job_with(&json!({"note": "it's\0"}), &options));
+        for (sql, parameters) in tasks.outbox_statements(jobs).unwrap() {
+            tx.execute_raw(sql, parameters).await.unwrap();
+        }
         if commits { tx.commit().await } else { tx.rollback().await }.unwrap();
     }
 }
@@ -33,11 +42,11 @@ fn only_committed_jobs_are_stored() {
     let server = database();
     tokio::runtime::Runtime::new().unwrap().block_on(enqueue(&server.url()));
     let count = |condition| server.sql(&format!("SELECT count(*) FROM hqueue_outbox.messages WHERE {condition}"));
-    assert_eq!(count("key = 'acme' AND headers ->> 'region' = 'eu' AND deliver_at IS NULL"), "1");
-    assert_eq!(count("key LIKE 'hq-any-%' AND deliver_at - now() BETWEEN '50 minutes' AND '61 minutes'"), "2");
+    assert_eq!(count("key = 'acme' AND headers ->> 'region' = 'eu' AND deliver_at IS NULL"), "2");
+    assert_eq!(count("key LIKE 'hq-any-%' AND deliver_at - now() BETWEEN '50 minutes' AND '61 minutes'"), "4");
 
     let broker = relay(&server);
     broker.run(&["create", "jobs", "--partitions", "1"]).text();
     wait_until_relayed(&server);
-    assert_eq!(values(&broker, "jobs"), [r#"{"note":"it's\u0000"}"#]);
+    assert_eq!(values(&broker, "jobs"), [r#"{"note":"it's\u0000"}"#; 2]);
 }

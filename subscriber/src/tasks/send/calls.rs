@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::backlog::Backlog;
 use super::requests::repeatable_for;
 use crate::partition_of_key;
-use crate::put::{Job, LEGACY_FOR, PutArgs, Routes};
+use crate::put::{Job, LEGACY_FOR, PutArgs, owner_of};
 
 /// A healthy partition answers sooner, even under load.
 pub(super) const SLOW_AFTER: Duration = Duration::from_millis(500);
@@ -62,6 +62,8 @@ pub(super) struct Call {
     /// Whether the broker is expected to know the method for several jobs.
     pub(super) is_shared: bool,
     bytes: usize,
+    /// A key and name is in a call only once, so that a repeat cannot undo a later job.
+    names: HashSet<(Option<Bytes>, String)>,
 }
 
 #[derive(Default)]
@@ -78,12 +80,12 @@ pub(super) struct Calls {
 
 impl Calls {
     /// Takes the jobs that can be sent now.
-    pub(super) fn plan(&mut self, backlog: &mut Backlog, routes: &Routes) -> Vec<Call> {
+    pub(super) fn plan(&mut self, backlog: &mut Backlog, owners: &[String]) -> Vec<Call> {
         let now = Instant::now();
         backlog.failed_at.retain(|_, at| now - *at < AVOID_FOR);
         let slow = self.running.iter().filter(|(_, began)| now - **began >= SLOW_AFTER).map(|((_, partition, _), _)| *partition);
         let avoided: HashSet<i16> = slow.chain(backlog.failed_at.keys().copied()).collect();
-        let count = u16::try_from(routes.partitions()).unwrap_or(u16::MAX);
+        let count = u16::try_from(owners.len()).unwrap_or(u16::MAX);
         let is_worth_waiting =
             |last: &i16| *last < count.cast_signed() && avoided.is_empty() && !self.has_room(Way::Numbered, *last);
         let mut picked = self.last_pick.filter(|last| backlog.due_count() < FEW_JOBS && is_worth_waiting(last));
@@ -92,10 +94,10 @@ impl Calls {
             let partition = match (&job.key, job.tries.partition) {
                 (Some(key), _) => partition_of_key(key, count),
                 (None, Some(partition)) if job.tries.repeatable_until.is_some() => partition,
-                (None, _) => *picked.get_or_insert_with(|| self.pick(routes, &avoided)),
+                (None, _) => *picked.get_or_insert_with(|| self.pick(owners, &avoided)),
             };
             job.tries.partition = Some(partition);
-            let shares_call = |other: &i16| routes.owner(*other) == routes.owner(partition);
+            let shares_call = |other: &i16| owner_of(owners, *other) == owner_of(owners, partition);
             let partition = job.options.as_ref().and_then(|_| (0..partition).find(shares_call)).unwrap_or(partition);
             self.add(&mut planned, job, partition, now)
         });
@@ -109,6 +111,8 @@ impl Calls {
         let bytes = PutArgs::message_len(&job.message) + job.options.as_deref().map_or(0, PutArgs::extra_for);
         let open = planned.iter_mut().rfind(|call| call.partition == partition && call.way == way);
         let open = open.filter(|call| call.is_shared && call.jobs.len() < CALL_JOBS && call.bytes + bytes <= CALL_BYTES);
+        let name = job.options.as_ref().and_then(|options| Some((job.key.clone(), options.naming.as_ref()?.name.clone())));
+        let open = open.filter(|call| name.as_ref().is_none_or(|name| !call.names.contains(name)));
         let id = open.as_ref().map_or(self.last_id + 1, |call| call.id);
         let earlier = key.as_ref().and_then(|key| self.keys.get(key)).copied();
         if earlier.is_some_and(|earlier| earlier != id) || (open.is_none() && !self.has_room(way, partition)) {
@@ -120,13 +124,22 @@ impl Calls {
         self.keys.extend(key.filter(|_| earlier.is_none()).map(|key| (key, id)));
         if let Some(call) = open {
             call.bytes += bytes;
+            call.names.extend(name);
             call.jobs.push(job);
         } else {
-            let is_shared =
-                !matches!(way, Way::Named { .. }) && self.lacked_at.get(&way).is_none_or(|at| now - *at >= LEGACY_FOR);
+            let is_shared = self.lacked_at.get(&way).is_none_or(|at| now - *at >= LEGACY_FOR);
             self.last_id = id;
             self.running.insert((way, partition, id), now);
-            planned.push(Call { id, way, partition, began: now, jobs: vec![job], is_shared, bytes });
+            planned.push(Call {
+                id,
+                way,
+                partition,
+                began: now,
+                jobs: vec![job],
+                is_shared,
+                bytes,
+                names: HashSet::from_iter(name),
+            });
         }
         None
     }
@@ -138,14 +151,14 @@ impl Calls {
     }
 
     /// Takes the partitions in turn. It prefers one whose owner has no avoided partition, and then one that is not avoided itself.
-    fn pick(&mut self, routes: &Routes, avoided: &HashSet<i16>) -> i16 {
-        let count = i16::try_from(routes.partitions()).unwrap_or(i16::MAX).max(1);
+    fn pick(&mut self, owners: &[String], avoided: &HashSet<i16>) -> i16 {
+        let count = i16::try_from(owners.len()).unwrap_or(i16::MAX).max(1);
         // Processes that enqueue only one job must not all choose the same partition.
         let first = self.last_pick.map_or_else(|| fastrand::i16(0..count), |last| (last + 1) % count);
         let in_turn = (first..count).chain(0..first);
         let faults = |partition: &i16| {
-            let owner = routes.owner(*partition);
-            let has_bad_owner = avoided.iter().any(|other| routes.owner(*other) == owner);
+            let owner = owner_of(owners, *partition);
+            let has_bad_owner = avoided.iter().any(|other| owner_of(owners, *other) == owner);
             [owner.is_empty(), avoided.contains(partition), has_bad_owner, !self.has_room(Way::Numbered, *partition)]
         };
         let chosen = in_turn.clone().find(|partition| !faults(partition).contains(&true)).or_else(|| in_turn.min_by_key(faults));
@@ -171,5 +184,24 @@ impl Calls {
             }
             !has_ended
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::put::Waiter;
+    use crate::tasks::Task;
+    use crate::tasks::put::JobPut;
+
+    #[test]
+    fn an_overdue_call_turns_jobs_away_from_all_partitions_of_its_owner() {
+        let owners = ["frozen", "frozen", "healthy"].map(str::to_owned);
+        let running = [((Way::Numbered, 0, 0), Instant::now() - SLOW_AFTER)].into();
+        let mut calls = Calls { running, last_pick: Some(0), ..Calls::default() };
+        let waiter = Waiter::new(1, Duration::MAX);
+        let (inbox, arrivals) = tokio::sync::mpsc::unbounded_channel();
+        inbox.send(vec![JobPut::of(&Task::new("t").job(&())).unwrap().to_job(waiter.ticket(0))]).unwrap();
+        assert_eq!(calls.plan(&mut Backlog::new(arrivals), &owners)[0].partition, 2);
     }
 }

@@ -20,6 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use self::backlog::Backlog;
 use self::calls::{Calls, Way};
 use self::requests::Answer;
+pub(super) use self::requests::DEFAULT_WINDOW;
 use super::connection::Connection;
 use crate::put::{Job, Sender};
 use crate::queue::PARTITIONS_MAX_AGE;
@@ -136,7 +137,7 @@ impl Feeder {
 
     fn start_calls(&mut self) {
         self.is_busy = self.calls.are_running();
-        for call in self.calls.plan(&mut self.backlog, &self.sender.routes) {
+        for call in self.calls.plan(&mut self.backlog, &self.sender.routes.owners) {
             self.is_busy |= call.jobs.len() > 1;
             if call.way == Way::Numbered {
                 self.sender.add_jobs(call.partition, call.jobs);

@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use hqueue_protocol::client::{FIRST_PATIENCE, RpcClient};
-use hqueue_protocol::rpc::{Method, PublishMany};
-use hqueue_protocol::stored::{PublishOptions, PublishPart};
+use hqueue_protocol::rpc::{Method, PublishMany, PublishNamedMany};
+use hqueue_protocol::stored::{Naming, PublishOptions, PublishPart};
 
 use super::calls::Call;
 use crate::put::{Job, MIN_TRY, PutArgs, read_outcomes};
@@ -54,18 +54,26 @@ pub(super) async fn send(queue: Queue, mut call: Call) -> Answer {
 
 async fn exchange(client: &RpcClient, queue: &Queue, call: &Call) -> Result<Option<Outcomes>, Error> {
     let mut args = Vec::new();
+    let mut namings = Vec::new();
     PublishPart::write_call_head(&mut args, queue.name().as_bytes(), call.jobs.len());
     for (job, options) in call.jobs.iter().filter_map(|job| Some((job, job.options.as_deref()?))) {
         // The broker places a key, because it recognizes a repeat even after partitions were added.
         let partition = job.tries.partition.filter(|_| job.key.is_none());
         let mut request = queue.encode(std::slice::from_ref(&job.message), None, PutArgs::extra_for(options))?;
-        if !call.is_shared {
+        if !call.is_shared || (options.naming.is_some() && call.jobs.len() == 1) {
             return Ok(Some(vec![Ok(call_publish(client, options, request.as_publish(partition, options), 1).await?)]));
         }
         request.write_request(&mut args, partition, options);
+        namings.extend(options.naming.as_deref().cloned());
     }
+    let method = if namings.is_empty() {
+        PublishMany::NAME
+    } else {
+        Naming::write_many(&mut args, &namings);
+        PublishNamedMany::NAME
+    };
     args.push(0);
-    let body = match client.call_encoded(PublishMany::NAME, args.into()).await {
+    let body = match client.call_encoded(method, args.into()).await {
         Err(error) if error.is_unknown_method() => return Ok(None),
         body => body?,
     };

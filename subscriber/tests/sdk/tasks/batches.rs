@@ -1,10 +1,12 @@
 //! Enqueues that share a batch.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use hqueue::tasks::Tasks;
+use tokio::runtime::{Builder, Runtime};
 
 use super::{GREET, REPORT, greeting, stored};
 use crate::support::Broker;
@@ -38,4 +40,20 @@ async fn one_that_is_dropped_while_it_waits_is_never_sent() {
     tasks.enqueue(&REPORT, &()).await.unwrap();
     assert_eq!(stored(&tasks).await.len(), 2);
     broker.stop().await;
+}
+
+#[test]
+fn a_runtime_does_not_depend_on_another_that_is_idle_or_gone() {
+    let server = Runtime::new().unwrap();
+    let mut broker = server.block_on(Broker::start());
+    let tasks = Tasks::with_client("jobs", &server.block_on(broker.connect())).retry_for(Duration::MAX);
+    let enqueue_on_new_runtime = || {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(tasks.enqueue(&REPORT, &())).unwrap();
+        runtime
+    };
+    drop([enqueue_on_new_runtime(), enqueue_on_new_runtime()]);
+    drop(enqueue_on_new_runtime());
+    assert_eq!(server.block_on(stored(&tasks)).len(), 3);
+    server.block_on(broker.stop());
 }

@@ -51,7 +51,8 @@ async fn bulk_idempotent_and_transactional_jobs_are_recorded() {
     assert_eq!((error.failed[0].index, &error.failed[0].job), (2, &invalid));
     assert!(tasks.enqueue_with(&REPORT, &(), &once).await.unwrap().duplicate);
     tasks.enqueue_in(REPORT.job(&()), |_, _| async { Err::<(), _>("the database was used") }).await.unwrap();
-    assert_eq!(recording.jobs().iter().map(|job| job.in_transaction).collect::<Vec<_>>(), [false, false, false, true]);
+    assert_eq!(tasks.outbox_statements([REPORT.job(&())]), Ok(Vec::new()));
+    assert_eq!(recording.jobs().iter().map(|job| job.in_transaction).collect::<Vec<_>>(), [false, false, false, true, true]);
 }
 
 #[tokio::test]
