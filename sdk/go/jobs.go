@@ -13,6 +13,7 @@ import (
 
 func init() {
 	bridge.StoreJobs = storeJobs
+	bridge.PutNamedMany = putNamedMany
 	bridge.EnsureJobQueue = ensureJobQueue
 }
 

@@ -119,14 +119,17 @@ func (p Put) call(queue string) (method string, arguments wire.Fields) {
 	if p.Name == "" {
 		return "publish", arguments.String(wire.PublishArgsQueueName, queue).Struct(wire.PublishArgsRequest, p.request())
 	}
-	naming := wire.Fields{}.String(wire.NamingName, p.Name).
+	return "publishNamed", arguments.String(wire.PublishNamedArgsQueueName, queue).
+		Struct(wire.PublishNamedArgsRequest, p.request()).
+		Struct(wire.PublishNamedArgsNaming, p.naming())
+}
+
+func (p Put) naming() wire.Fields {
+	return wire.Fields{}.String(wire.NamingName, p.Name).
 		Flag(wire.NamingKeepPending, p.KeepPending).
 		OptionalString(wire.NamingCron, p.Cron).
 		OptionalString(wire.NamingTimeZone, p.TimeZone).
 		OptionalI64(wire.NamingEveryMs, millisecondsOf(p.Every))
-	return "publishNamed", arguments.String(wire.PublishNamedArgsQueueName, queue).
-		Struct(wire.PublishNamedArgsRequest, p.request()).
-		Struct(wire.PublishNamedArgsNaming, naming)
 }
 
 // Put stores one message, and returns when it is durable. Concurrent puts share a connection and the broker's writes.
@@ -176,6 +179,36 @@ func (q *Queue) publishMany(ctx context.Context, via *link, requests []wire.Fiel
 		return nil, badReply("publishMany")
 	}
 	return outcomes, err
+}
+
+// putNamedMany makes one try for valid puts with names. Unless the whole call fails, it reports the result of each by its index.
+func putNamedMany(ctx context.Context, q *Queue, puts []Put, report func(int, Receipt, error)) error {
+	const method = "publishNamedMany"
+	requests := make([]wire.Fields, len(puts))
+	namings := make([]wire.Fields, len(puts))
+	for i, put := range puts {
+		requests[i] = put.request()
+		namings[i] = put.naming()
+	}
+	arguments := wire.Fields{}.String(wire.PublishNamedManyArgsQueueName, q.name).
+		Structs(wire.PublishNamedManyArgsRequests, requests...).
+		Structs(wire.PublishNamedManyArgsNamings, namings...)
+	outcomes, err := invoke(ctx, q.client.puts, method, arguments, wire.DecodeOutcomes)
+	if err != nil {
+		return err
+	}
+	if len(outcomes) != len(puts) {
+		return badReply(method)
+	}
+	for i, outcome := range outcomes {
+		if outcome.Error != nil {
+			report(i, Receipt{}, brokerError(outcome.Error))
+			continue
+		}
+		receipt, err := receiptOf(method, outcome.Result)
+		report(i, receipt, err)
+	}
+	return nil
 }
 
 // Cancel cancels the pending put or the schedule with this name and key, and reports whether there was one. The key may be empty.

@@ -13,10 +13,6 @@ import (
 	"hqueue.invalid/sdk/go/internal/patience"
 )
 
-// releaseMargin is how long before a named job is due its last repeat must be sent. Its release frees the name, so a repeat that
-// arrived after that would store a second job. This is the client's default timeout.
-const releaseMargin = 30 * time.Second
-
 var storeJobs = bridge.StoreJobs.(func(context.Context, *hqueue.Queue, []hqueue.Put) ([]hqueue.Receipt, []error))
 
 func (r *Registry) enqueue(ctx context.Context, job Job) (hqueue.Receipt, error) {
@@ -30,7 +26,9 @@ func (r *Registry) enqueue(ctx context.Context, job Job) (hqueue.Receipt, error)
 	case job.options.Transaction != nil:
 		return hqueue.Receipt{}, r.putInOutbox(ctx, job.options.Transaction, []hqueue.Put{job.put})
 	case job.put.Name != "":
-		return r.storeNamed(ctx, job.put)
+		named := &namedJob{put: job.put}
+		r.storeNamed(ctx, named)
+		return named.receipt, named.err
 	default:
 		receipts, failures := r.store(ctx, []hqueue.Put{job.put})
 		return receipts[0], failures[0]
@@ -74,32 +72,6 @@ func (r *Registry) store(ctx context.Context, puts []hqueue.Put) ([]hqueue.Recei
 		}
 	}
 	return receipts, failures
-}
-
-func (r *Registry) storeNamed(ctx context.Context, put hqueue.Put) (hqueue.Receipt, error) {
-	client, end, err := r.beginCall()
-	if err != nil {
-		return hqueue.Receipt{}, err
-	}
-	defer end()
-	allowance := &patience.Patience{LastRepeat: lastRepeat(put)}
-	return retry(ctx, r.config.RetryFor, allowance.LastRepeat, func(ctx context.Context) (hqueue.Receipt, error) {
-		return withQueue(ctx, r, client, func(queue *hqueue.Queue) (hqueue.Receipt, error) {
-			return queue.Put(patience.With(ctx, allowance), put)
-		})
-	})
-}
-
-// lastRepeat returns until when a named put that may have been stored can be sent again, or the zero time if there is no limit.
-func lastRepeat(put hqueue.Put) time.Time {
-	switch {
-	case put.Cron != "" || put.Every != 0:
-		return time.Time{}
-	case put.DeliverAt.IsZero():
-		return time.Now().Add(put.Delay).Add(-releaseMargin)
-	default:
-		return put.DeliverAt.Add(-releaseMargin)
-	}
 }
 
 // Cancel cancels the delayed job or the schedule with this name and key, and reports whether one was pending. An empty key means the name.

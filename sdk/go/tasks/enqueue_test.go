@@ -145,6 +145,36 @@ func TestAnEnqueueThatWaitsForItsPartitionDelaysNoOther(t *testing.T) {
 	waiting.Wait()
 }
 
+func TestConcurrentNamedJobsEndWithTheirOwnContexts(t *testing.T) {
+	t.Parallel()
+	broker := testbed.Start(t)
+	broker.Queue()
+	jobs, _ := newRegistry(broker, hqueue.Config{URL: broker.Address}, tasks.Config{})
+	send := tasks.Define[mail](jobs, "send")
+	var callers sync.WaitGroup
+	for n := range 40 {
+		callers.Go(func() {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			leaves := n%4 == 0
+			if leaves {
+				time.AfterFunc(time.Duration(n)*100*time.Microsecond, cancel)
+			}
+			name := strings.Repeat("n", n+1)
+			_, err := send.EnqueueWith(ctx, mail{}, tasks.JobOptions{Name: name, Delay: time.Hour})
+			var failure *hqueue.Error
+			if errors.As(err, &failure) && leaves && failure.MaybeStored {
+				return
+			}
+			wasPending, cancelError := jobs.Cancel(t.Context(), name, "")
+			if cancelError != nil || wasPending != (err == nil) || (err != nil && !leaves) {
+				t.Error(n, wasPending, err, cancelError)
+			}
+		})
+	}
+	callers.Wait()
+}
+
 func TestAFullQueueTakesFewCallsToRefuseManyJobs(t *testing.T) {
 	t.Parallel()
 	broker := testbed.Start(t)

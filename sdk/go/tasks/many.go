@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"sync"
 
 	hqueue "hqueue.invalid/sdk/go"
 )
@@ -66,12 +67,24 @@ func (r *Registry) EnqueueManyIn(ctx context.Context, tx Transaction, jobs iter.
 }
 
 func (r *Registry) enqueueMany(ctx context.Context, tx Transaction, jobs iter.Seq[Job]) (int, error) {
-	b := &bulk{registry: r, transaction: tx, isIdempotent: map[string]bool{}}
+	b := &bulk{registry: r, transaction: tx, ways: map[string]way{}, slots: map[slot]bool{}}
 	b.takeAll(ctx, jobs)
 	if len(b.failed) > 0 {
 		return b.taken - len(b.failed), &ManyError{Taken: b.taken, Failed: b.failed}
 	}
 	return b.taken, nil
+}
+
+// A way is how a job is sent. Jobs that are sent in different ways can overtake each other.
+type way struct {
+	isIdempotent bool
+	isNamed      bool
+}
+
+// A slot holds one pending named job.
+type slot struct {
+	name string
+	key  string
 }
 
 // A bulk is one call of EnqueueMany.
@@ -84,8 +97,10 @@ type bulk struct {
 	// chunk holds the last jobs taken, which are not sent yet.
 	chunk []Job
 	bytes int
-	// isIdempotent says how each key's undelayed jobs in the chunk are sent. There is no order between the two ways.
-	isIdempotent map[string]bool
+	// ways has the way of each key's undelayed jobs in the chunk.
+	ways map[string]way
+	// slots has those of the chunk's named jobs. Each has one job, so that a repeat cannot undo a later one.
+	slots map[slot]bool
 }
 
 func (b *bulk) takeAll(ctx context.Context, jobs iter.Seq[Job]) {
@@ -108,11 +123,12 @@ func (b *bulk) take(ctx context.Context, job Job) {
 	size := sizeOf(put)
 	// A failure reports the job as it was given, so that it can go into another transaction.
 	bound := job.in(b.transaction)
-	goesAlone := job.registry != r || bound.err != nil || put.Name != "" || job.options.Transaction != nil || r.currentRecording() != nil
+	goesAlone := job.registry != r || bound.err != nil || job.options.Transaction != nil || r.currentRecording() != nil
 	isOrdered := put.Key != "" && put.Delay == 0 && put.DeliverAt.IsZero()
-	isIdempotent := put.IdempotencyKey != ""
-	earlier, hasEarlier := b.isIdempotent[put.Key]
-	if goesAlone || b.bytes+size > maxChunkBytes || (isOrdered && hasEarlier && earlier != isIdempotent) {
+	how := way{isIdempotent: put.IdempotencyKey != "", isNamed: put.Name != ""}
+	earlier, hasEarlier := b.ways[put.Key]
+	canOvertake := (isOrdered && hasEarlier && earlier != how) || b.slots[slot{put.Name, put.Key}]
+	if goesAlone || canOvertake || b.bytes+size > maxChunkBytes {
 		b.flush(ctx)
 	}
 	switch {
@@ -125,7 +141,10 @@ func (b *bulk) take(ctx context.Context, job Job) {
 		b.chunk = append(b.chunk, job)
 		b.bytes += size
 		if isOrdered {
-			b.isIdempotent[put.Key] = isIdempotent
+			b.ways[put.Key] = how
+		}
+		if how.isNamed {
+			b.slots[slot{put.Name, put.Key}] = true
 		}
 	}
 	b.taken++
@@ -143,7 +162,7 @@ func (b *bulk) flush(ctx context.Context) {
 	if b.transaction != nil {
 		failures = slices.Repeat([]error{b.registry.putInOutbox(ctx, b.transaction, puts)}, len(puts))
 	} else {
-		_, failures = b.registry.store(ctx, puts)
+		failures = b.store(ctx, puts)
 	}
 	for i, job := range b.chunk {
 		b.note(b.taken-len(b.chunk)+i, job, failures[i])
@@ -151,7 +170,39 @@ func (b *bulk) flush(ctx context.Context) {
 	clear(b.chunk)
 	b.chunk = b.chunk[:0]
 	b.bytes = 0
-	clear(b.isIdempotent)
+	clear(b.ways)
+	clear(b.slots)
+}
+
+// store sends the jobs with and without names at the same time, and returns an error or nil for each.
+func (b *bulk) store(ctx context.Context, puts []hqueue.Put) []error {
+	if len(b.slots) == 0 {
+		_, failures := b.registry.store(ctx, puts)
+		return failures
+	}
+	var named []*namedJob
+	var unnamed []hqueue.Put
+	for _, put := range puts {
+		if put.Name == "" {
+			unnamed = append(unnamed, put)
+		} else {
+			named = append(named, &namedJob{put: put})
+		}
+	}
+	var failures []error
+	var storing sync.WaitGroup
+	if len(unnamed) > 0 {
+		storing.Go(func() { _, failures = b.registry.store(ctx, unnamed) })
+	}
+	b.registry.storeNamed(ctx, named...)
+	storing.Wait()
+	for i, put := range puts {
+		if put.Name != "" {
+			failures = slices.Insert(failures, i, named[0].err)
+			named = named[1:]
+		}
+	}
+	return failures
 }
 
 func (b *bulk) note(index int, job Job, err error) {
@@ -161,7 +212,7 @@ func (b *bulk) note(index int, job Job, err error) {
 }
 
 func sizeOf(put hqueue.Put) int {
-	size := len(put.Topic) + len(put.Key) + len(put.Value)
+	size := len(put.Topic) + len(put.Key) + len(put.Value) + len(put.Cron) + len(put.TimeZone)
 	for name, value := range put.Headers {
 		size += len(name) + len(value)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	hqueue "hqueue.invalid/sdk/go"
@@ -111,8 +112,7 @@ func (r *Recording) deduplicate(put hqueue.Put) (isDuplicate bool, err error) {
 	}
 	scope := idempotencyScope{idempotencyKey: put.IdempotencyKey, key: put.Key, isDelayed: put.Delay != 0 || !put.DeliverAt.IsZero()}
 	put.Headers = maps.Clone(put.Headers)
-	delete(put.Headers, "traceparent")
-	delete(put.Headers, "tracestate")
+	maps.DeleteFunc(put.Headers, func(name, _ string) bool { return isTracingHeader(name) })
 	original, isRepeat := r.originals[scope]
 	if !isRepeat {
 		r.originals[scope] = put
@@ -120,6 +120,21 @@ func (r *Recording) deduplicate(put hqueue.Put) (isDuplicate bool, err error) {
 		return false, fmt.Errorf("the idempotency key was already used for different content: %w", &hqueue.Error{Code: hqueue.CodeInvalid})
 	}
 	return isRepeat, nil
+}
+
+// A broker ignores these headers when it compares a repeat with the original.
+var (
+	tracingHeaders = []string{
+		"traceparent", "tracestate", "baggage", "sentry-trace", "b3", "uber-trace-id", "x-amzn-trace-id", "x-cloud-trace-context",
+		"grpc-trace-bin", "newrelic", "elastic-apm-traceparent", "sw8",
+	}
+	tracingPrefixes = []string{"x-b3-", "x-datadog-", "uberctx-", "ot-tracer-", "ot-baggage-", "x-instana-", "sw8-"}
+)
+
+func isTracingHeader(name string) bool {
+	name = strings.ToLower(name)
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	return slices.Contains(tracingHeaders, name) || slices.ContainsFunc(tracingPrefixes, hasPrefix)
 }
 
 func hasSameContent(a, b hqueue.Put) bool {

@@ -55,6 +55,7 @@ type Registry struct {
 	closing sync.Mutex
 	// autoCommitWarning is logged for the first job whose Transaction turns out to be none.
 	autoCommitWarning sync.Once
+	namedGroups       namedGroups
 
 	mutex  sync.Mutex
 	client *hqueue.Client

@@ -7,5 +7,8 @@ const NoKeyPrefix = "hq-any-"
 // StoreJobs is the function storeJobs of package hqueue, whose types cannot be imported here.
 var StoreJobs any
 
+// PutNamedMany is the function putNamedMany of package hqueue.
+var PutNamedMany any
+
 // EnsureJobQueue is the function ensureJobQueue of package hqueue.
 var EnsureJobQueue any
