@@ -43,7 +43,7 @@ def together(*enqueues):
 
 
 def test_threads_share_a_batch_that_one_of_them_sends(relay, queue, monkeypatch):
-    for name in ("_loans.STALE_SECONDS", "_put.CHECK_SECONDS", "tasks._destination._TURN_SECONDS"):
+    for name in ("_loans.STALE_SECONDS", "_put.CHECK_SECONDS", "tasks._destination.TURN_SECONDS"):
         monkeypatch.setattr(f"hqueue_sdk.{name}", TIMEOUT)
     tasks, note = define(Client(relay.address))
     note.enqueue("first")
@@ -123,6 +123,24 @@ def test_a_job_that_is_cancelled_behind_a_call_leaves_its_batch(relay, queue):
     assert list(stored(queue).items()) == list(zip(places, ["held", 0, 2], strict=True))
 
 
+def test_named_jobs_continue_alone_when_one_of_their_group_is_cancelled(relay, queue, monkeypatch):
+    async def main():
+        held, cancelled, *others = (asyncio.ensure_future(note.using(name=name, delay=3600).aenqueue(0)) for name in names)
+        await asyncio.to_thread(wait, lambda: relay.held and named._group and len(named._group._jobs) == 3)
+        cancelled.cancel()
+        await asyncio.gather(*others)
+        relay.resume()
+        await held
+
+    monkeypatch.setattr("hqueue_sdk.tasks._named_jobs.TURN_SECONDS", TIMEOUT)
+    names = ["held", "cancelled", "a", "b"]
+    tasks, note = define(Client(relay.address))
+    named = tasks._sender._named
+    relay.stalled = b"held"
+    asyncio.run(main())
+    assert [tasks.cancel(name) for name in names] == [True, False, True, True]
+
+
 def test_a_call_whose_jobs_have_timed_out_does_not_hold_up_its_partition(relay, queue):
     tasks = Tasks("q", client=Client(relay.address, timeout=3600), retry_for=1)
     enqueue = tasks.task(name="note")(lambda n: None).using(key="k").aenqueue
@@ -172,7 +190,7 @@ gevent.joinall(jobs, raise_error=True)
 
 INTERRUPTED = """
 from hqueue_sdk.tasks import _destination, _entry
-_destination._TURN_SECONDS = 0.001
+_destination.TURN_SECONDS = 0.001
 
 def report(n, receipt):
     print(n, receipt.partition, *receipt.id)

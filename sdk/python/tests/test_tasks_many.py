@@ -65,6 +65,14 @@ def test_an_idempotent_job_may_be_repeated_with_equal_dicts(tasks, note):
     assert once.enqueue(n={"b": 2, "a": 1}).duplicate
 
 
+def test_a_recording_ignores_the_tracing_headers_of_a_hook():
+    spans = itertools.count()
+    tasks = Tasks("q", set_headers=lambda headers: headers.update({"Sentry-Trace": str(next(spans))}))
+    once = tasks.task(name="note")(lambda: None).using(idempotency_key="i")
+    with tasks.recording():
+        assert [once.enqueue().duplicate for _ in range(2)] == [False, True]
+
+
 def test_a_recording_sees_every_kind_of_job(tasks, note, queue):
     connection = object()
     once = note.using(idempotency_key="i")

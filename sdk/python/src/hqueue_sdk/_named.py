@@ -40,25 +40,30 @@ def encode(
     naming: Naming,
 ) -> bytes:
     """Returns the arguments of `publishNamed`. Like `_put.encode`, it runs on the caller's thread."""
-    encoded_naming = _encode_naming(naming)
+    encoded_naming = encode_naming(naming)
     if partition is not None or idempotency_key is not None:
         raise ValueError("a name excludes partition and idempotency_key")
+    return arguments_of(queue, encode_request(_encode.message(topic, value, headers), key, delay, deliver_at, naming), encoded_naming)
+
+
+def arguments_of(queue: str, request: bytes, naming: bytes) -> bytes:
+    """Takes the fields of the request and of its naming."""
+    named = _encode.string(_fields.PUBLISH_NAMED_ARGS_QUEUE_NAME, queue)
+    return named + _encode.nested(_fields.PUBLISH_NAMED_ARGS_REQUEST, request) + _encode.nested(_fields.PUBLISH_NAMED_ARGS_NAMING, naming)
+
+
+def encode_request(message: bytes, key: Data | None, delay: float | timedelta | None, deliver_at: datetime | None, naming: Naming) -> bytes:
     delay_ms, deliver_at_ms = due_ms(delay, deliver_at)
     if delay_ms is None and deliver_at_ms is None:
         if naming.cron is None and naming.every is None:
             raise ValueError("a name needs delay, deliver_at, cron or every")
     elif not delay_ms and not deliver_at_ms:
         delay_ms = _SHORTEST_DELAY_MS
-    request = _encode.nested(
-        _fields.PUBLISH_NAMED_ARGS_REQUEST,
-        _encode.sequence(_fields.PUBLISH_REQUEST_MESSAGES, STRUCT, [_encode.message(topic, value, headers)]),
-        _encode.string(_fields.PUBLISH_REQUEST_KEY, key),
-        due_fields(delay_ms, deliver_at_ms),
-    )
-    return b"".join((_encode.string(_fields.PUBLISH_NAMED_ARGS_QUEUE_NAME, queue), request, encoded_naming))
+    messages = _encode.sequence(_fields.PUBLISH_REQUEST_MESSAGES, STRUCT, [message])
+    return messages + _encode.string(_fields.PUBLISH_REQUEST_KEY, key) + due_fields(delay_ms, deliver_at_ms)
 
 
-def _encode_naming(naming: Naming) -> bytes:
+def encode_naming(naming: Naming) -> bytes:
     if naming.name is None:
         raise ValueError("if_pending, cron, time_zone and every need a name")
     if naming.if_pending not in (None, "replace", "keep"):
@@ -67,14 +72,14 @@ def _encode_naming(naming: Naming) -> bytes:
         raise ValueError("time_zone needs cron")
     if naming.cron is not None and naming.every is not None:
         raise ValueError("cron and every cannot be combined")
-    return _encode.nested(
-        _fields.PUBLISH_NAMED_ARGS_NAMING,
+    fields = (
         _encode.text(_fields.NAMING_NAME, "name", naming.name),
         _encode.number(_fields.NAMING_KEEP_PENDING, BOOL, naming.if_pending == "keep"),
         _encode.text(_fields.NAMING_CRON, "cron", naming.cron),
         _encode.text(_fields.NAMING_TIME_ZONE, "time_zone", naming.time_zone),
         _encode.number(_fields.NAMING_EVERY_MS, I64, None if naming.every is None else _interval_ms(naming.every)),
     )
+    return b"".join(fields)
 
 
 def _interval_ms(every: float | timedelta) -> int:

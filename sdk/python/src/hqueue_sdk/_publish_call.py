@@ -16,7 +16,7 @@ from ._target import Target
 
 Result = _decode.Published | Error
 
-_OUTCOMES = _decode.list_of(_decode.struct(_decode.Outcome))
+OUTCOMES = _decode.list_of(_decode.struct(_decode.Outcome))
 _CALL_HEADS = {method: _encode.call_head(method) for method in ("publish", "publishMany")}
 
 
@@ -103,7 +103,7 @@ class Call(Progress):
         return None if any(isinstance(result, Error) for result in results) else results
 
     def _method(self) -> tuple[str, _decode.Kind]:
-        return ("publish", _put.PUBLISHED) if self.is_single else ("publishMany", _OUTCOMES)
+        return ("publish", _put.PUBLISHED) if self.is_single else ("publishMany", OUTCOMES)
 
     def _arguments(self) -> list[bytes]:
         """Returns pieces, so that the messages are copied only once, into the frame."""

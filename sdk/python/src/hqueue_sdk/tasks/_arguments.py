@@ -95,7 +95,7 @@ class Arguments:
         """
         try:
             names, keywords, keeps_positions = self._layout(len(args), *kwargs)
-            named = dict(zip(names, args))  # noqa: B905 - a keyword makes this call much slower
+            named = dict(zip(names, args))
             if len(args) > len(names):
                 named[_REST] = args[len(names) :]
             for name in keywords:

@@ -5,11 +5,12 @@ from collections.abc import AsyncIterable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from .. import _runtime
+from .. import _decode, _runtime
 from .._errors import Error
 from .._threads import Waiter
 from . import _outbox
 from ._entry import MAX_BYTES, MAX_JOBS, Caller, Entry, not_sent
+from ._named_jobs import NamedJob, put_chunk
 from ._outlet import Outlet
 from ._sender import Sender
 from ._task import PreparedJob
@@ -45,21 +46,29 @@ class _Chunk:
         self.jobs: list[PreparedJob] = []
         self.entries: dict[int, Entry] = {}
         """By the job's position in the chunk."""
+        self.named: dict[int, NamedJob] = {}
         self.rows: list[_outbox.Row] = []
         """The jobs of a transaction have these instead of entries."""
         self._size = 0
-        self._is_idempotent: dict[int, bool] = {}
+        self._slots: set[object] = set()
+        """Each has one named job, so that a repeat cannot undo a later one."""
+        self._kinds: dict[int, object] = {}
         """By the hash of a key. Each change of kind takes a round trip, and too many of those would use up the chunk's retry time."""
 
-    def offer(self, job: PreparedJob, encoded: Entry | _outbox.Row) -> bool:
-        size = encoded.size if isinstance(encoded, Entry) else sum(map(len, encoded[:-1]))
+    def offer(self, job: PreparedJob, encoded: Entry | NamedJob | _outbox.Row) -> bool:
+        size = sum(map(len, encoded[:-1])) if isinstance(encoded, tuple) else encoded.size
         is_full = len(self.jobs) == MAX_JOBS or self._size + size > MAX_BYTES
         if self.jobs and (is_full or job._request.transaction is not self.jobs[0]._request.transaction):
             return False
         if isinstance(encoded, Entry):
-            if encoded.order is not None and self._is_idempotent.setdefault(encoded.order, encoded.is_idempotent) != encoded.is_idempotent:
+            if encoded.order is not None and self._kinds.setdefault(encoded.order, encoded.is_idempotent) != encoded.is_idempotent:
                 return False
             self.entries[len(self.jobs)] = encoded
+        elif isinstance(encoded, NamedJob):
+            if encoded.slot in self._slots or (encoded.order is not None and self._kinds.setdefault(encoded.order, NamedJob) is not NamedJob):
+                return False
+            self._slots.add(encoded.slot)
+            self.named[len(self.jobs)] = encoded
         else:
             self.rows.append(encoded)
         self.jobs.append(job)
@@ -144,7 +153,7 @@ class _Bulk:
                 self._filling.offer(job, encoded)
         return None
 
-    def _encode(self, job: PreparedJob) -> Entry | _outbox.Row | None:
+    def _encode(self, job: PreparedJob) -> Entry | NamedJob | _outbox.Row | None:
         """Returns None for a job that cannot join a chunk."""
         if not isinstance(job, PreparedJob):
             raise TypeError(f"expected the result of a task's job(), not {type(job).__name__}")
@@ -153,9 +162,9 @@ class _Bulk:
         request = job._request
         if not isinstance(self._target, Sender):
             return None
-        if request.transaction is None and not request.has_naming:
-            return Entry(request)
-        return _outbox.parameters(self._target.name, request) if self._is_listed and request.transaction is not None else None
+        if request.transaction is None:
+            return self._target.named_job(request) if request.has_naming else Entry(request)
+        return _outbox.parameters(self._target.name, request) if self._is_listed else None
 
     async def _flush(self) -> None:
         while self._filling.jobs or self._in_flight:
@@ -173,8 +182,8 @@ class _Bulk:
             self._failed += [sent.failure(at, entry.outcome) for at, entry in sent.entries.items() if isinstance(entry.outcome, Error)]
         chunk = self._filling
         self._filling = _Chunk(chunk.start + len(chunk.jobs))
-        if chunk.entries and not self._failed:
-            self._ship(chunk)
+        if (chunk.entries or len(chunk.named) > 1) and not self._failed:
+            await self._ship(chunk)
         elif chunk.jobs:
             await self._write(chunk)
 
@@ -196,13 +205,25 @@ class _Bulk:
         except Exception as error:  # noqa: BLE001 - each database driver has its own errors
             self._failed += [chunk.failure(at, error) for at in range(len(chunk.jobs))]
 
-    def _ship(self, chunk: _Chunk) -> None:
+    async def _ship(self, chunk: _Chunk) -> None:
+        """Waits only for the named jobs."""
         assert isinstance(self._target, Sender)
         _runtime.check_can_wait()
-        done = Waiter() if self._is_blocking else asyncio.get_running_loop().create_future()
-        self._in_flight = (chunk, done)
-        self._caller = Caller(list(chunk.entries.values()))
-        self._target.destination.submit(self._caller, done.wake if isinstance(done, Waiter) else _runtime.waker(done))
+        destination = self._target.destination
+        if chunk.entries:
+            done = Waiter() if self._is_blocking else asyncio.get_running_loop().create_future()
+            self._in_flight = (chunk, done)
+            self._caller = Caller(list(chunk.entries.values()))
+            destination.submit(self._caller, done.wake if isinstance(done, Waiter) else _runtime.waker(done))
+        if chunk.named:
+            storing = put_chunk(destination, list(chunk.named.values()))
+            if self._is_blocking:
+                _runtime.block_on(storing)
+            else:
+                await _runtime.wait_on(storing)
+            for at, job in chunk.named.items():
+                if not isinstance(job.outcome, _decode.Published):
+                    self._failed.append(chunk.failure(at, job.outcome or not_sent()))
 
 
 def _is_retryable(error: Exception) -> bool:

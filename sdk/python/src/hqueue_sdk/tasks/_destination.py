@@ -24,7 +24,7 @@ from ._request import Request
 
 MIN_TIMEOUT_SECONDS = 1
 """A healthy broker needs time to sync a put, even if the application wants no retries."""
-_TURN_SECONDS = 0.05
+TURN_SECONDS = 0.05
 """How long jobs wait for the first try before theirs. A sync takes less, so that one is probably waiting for a partition that is down."""
 _IGNORE_EMPTY = contextlib.suppress(Empty, IndexError)
 
@@ -35,19 +35,19 @@ class Destination(_runtime.ForkAware):
         self.retry_for = retry_for
         self.time_limit = max(retry_for, MIN_TIMEOUT_SECONDS) if retry_for else brokers.timeout
         """After this time, even a try that is in progress is given up."""
-        self._queue = queue
+        self.queue = queue
         self._spec = spec
         super().__init__()
 
     def _reset(self) -> None:
-        self._routes = Routes(self.brokers, self._queue, 1, is_pooled=True)
+        self._routes = Routes(self.brokers, self.queue, 1, is_pooled=True)
         self.publisher = JobPublisher(self._routes, self._spec, self.retry_for, self.time_limit)
         self._waiting: deque[Caller] = deque()
         self._latest: JobCall | None = None
         self._waking: asyncio.AbstractEventLoop | None = None
 
     async def create(self) -> None:
-        await _create.ensure(self.brokers, self._queue, self._spec)
+        await _create.ensure(self.brokers, self.queue, self._spec)
 
     def submit(self, caller: Caller, wake: Action) -> None:
         caller.wake = wake
@@ -96,7 +96,7 @@ class Destination(_runtime.ForkAware):
         self._waiting.append(caller)
         if self._latest is not None:
             with _IGNORE_EMPTY:
-                wakeups.get(timeout=_TURN_SECONDS)
+                wakeups.get(timeout=TURN_SECONDS)
         while self._waiting and not caller.has_leader:
             self._lead(caller)
         while entry.outcome is None:
@@ -108,7 +108,7 @@ class Destination(_runtime.ForkAware):
         except IndexError:
             numbering = Numbering()
         callers: list[Caller] = []
-        call = JobCall(self._queue)
+        call = JobCall(self.queue)
         try:
             self._latest = call
             # No Python code runs during the move, so no job is lost if a signal handler raises. Another thread may take some of them.

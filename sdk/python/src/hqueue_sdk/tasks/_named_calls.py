@@ -1,4 +1,4 @@
-"""Puts and cancels jobs by name, and reads a job's status, with retries. The broker deduplicates none of these calls.
+"""Retries the calls that the broker does not deduplicate: puts and cancels by name, and reads of a job's status.
 
 Everything here runs on the I/O thread.
 """
@@ -8,23 +8,18 @@ import math
 import time
 from typing import Any
 
-from .. import _decode, _job_status, _named, _put
+from .. import _decode, _job_status
 from .._brokers import Progress
 from .._errors import Error, ErrorCode, has_code, is_transient
-from .._message import Receipt
 from .._runtime import backoffs
 from .._silence import Patience
 from .._waiting import within
 from ._destination import Destination
 
 
-async def put(destination: Destination, arguments: bytes, repeatable_for: float) -> Receipt:
-    return _named.receipt(await _Tries(destination, repeatable_for, may_create=True).call("publishNamed", _put.PUBLISHED, [arguments]))
-
-
 async def cancel(destination: Destination, arguments: list[bytes]) -> bool:
     try:
-        return bool(await _Tries(destination, math.inf, may_create=False).call("cancelNamed", _decode.BOOL, arguments))
+        return bool(await Tries(destination, time.monotonic()).call("cancelNamed", _decode.BOOL, arguments))
     except Error as error:
         if has_code(error, ErrorCode.NOT_FOUND):
             return False
@@ -32,32 +27,43 @@ async def cancel(destination: Destination, arguments: list[bytes]) -> bool:
 
 
 async def status(destination: Destination, arguments: list[bytes]) -> _job_status.JobStatus:
-    return _job_status.public(await _Tries(destination, math.inf, may_create=False).call("getJobStatus", _job_status.STATUS, arguments))
+    return _job_status.public(await Tries(destination, time.monotonic()).call("getJobStatus", _job_status.STATUS, arguments))
 
 
-class _Tries:
-    """Once a try may have taken effect, another starts only within `repeatable_for` seconds of the first."""
+class Tries:
+    """The tries of one call. Once one may have taken effect, another starts only before `repeatable_until`."""
 
-    def __init__(self, destination: Destination, repeatable_for: float, *, may_create: bool) -> None:
+    def __init__(self, destination: Destination, started: float, repeatable_until: float = math.inf, *, may_create: bool = False) -> None:
         self._destination = destination
         self._may_create = may_create
-        self._deadline = time.monotonic() + destination.retry_for
-        self._patience = Patience(min(self._deadline, time.monotonic() + repeatable_for))
+        self._started = started
+        self._deadline = started + destination.retry_for
+        self._patience = Patience(min(self._deadline, repeatable_until))
         self._progress = Progress()
         self._maybe_stored = False
         self._last_error: Error | None = None
 
-    async def call(self, method: str, returns: _decode.Kind, arguments: list[bytes]) -> Any:
-        tries = asyncio.ensure_future(self._repeat(method, returns, arguments))
+    @property
+    def maybe_stored(self) -> bool:
+        return self._maybe_stored or self._progress.maybe_stored
+
+    def follow(self, error: Error) -> None:
+        """Takes over after a failed try that was made elsewhere. Raises its error if there must be no repeat."""
+        self._maybe_stored = error.maybe_stored
+        if error.maybe_stored and time.monotonic() >= self._patience.repeatable_until:
+            raise error
+
+    async def call(self, method: str, returns: _decode.Kind, arguments: list[bytes], *, may_retry: bool = True) -> Any:
+        tries = asyncio.ensure_future(self._repeat(method, returns, arguments, may_retry))
         try:
-            if not await within(self._destination.time_limit, tries):
+            if not await within(self._started + self._destination.time_limit - time.monotonic(), tries):
                 raise self._last_error or self._destination.publisher.timed_out()
         except Error as error:
-            error.maybe_stored = self._maybe_stored or self._progress.maybe_stored
+            error.maybe_stored = self.maybe_stored
             raise
         return tries.result()
 
-    async def _repeat(self, method: str, returns: _decode.Kind, arguments: list[bytes]) -> Any:
+    async def _repeat(self, method: str, returns: _decode.Kind, arguments: list[bytes], may_retry: bool) -> Any:
         pauses = backoffs()
         while True:
             try:
@@ -71,6 +77,6 @@ class _Tries:
                 self._maybe_stored |= error.maybe_stored
                 limit = self._patience.repeatable_until if self._maybe_stored else self._deadline
                 pause = next(pauses)
-                if not is_transient(error) or time.monotonic() + pause > limit:
+                if not (may_retry and is_transient(error)) or time.monotonic() + pause > limit:
                     raise
             await asyncio.sleep(pause)

@@ -1,6 +1,7 @@
 """Takes the place of the broker in an application's unit tests."""
 
 import itertools
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from datetime import datetime, timedelta
@@ -13,7 +14,11 @@ from .._named import IfPending
 from . import _arguments, _outbox
 from ._request import Request
 
-_TRACE_HEADERS = ("traceparent", "tracestate")
+_TRACING_HEADER = re.compile(
+    "traceparent|tracestate|baggage|sentry-trace|b3|uber-trace-id|x-amzn-trace-id|x-cloud-trace-context|grpc-trace-bin|newrelic"
+    "|elastic-apm-traceparent|sw8|(x-b3|x-datadog|uberctx|ot-tracer|ot-baggage|x-instana|sw8)-.*",
+    re.IGNORECASE | re.ASCII,
+)
 """A broker ignores these when it compares a repeat with the first job."""
 
 
@@ -78,7 +83,7 @@ class Recorder:
         if request.idempotency_key is None:
             return receipt
         due = [each or 0 for each in _put.due_ms(request.delay, request.deliver_at)]
-        headers = {name: to_bytes(value) for name, value in (request.headers or {}).items() if name not in _TRACE_HEADERS}
+        headers = {name: to_bytes(value) for name, value in (request.headers or {}).items() if not _TRACING_HEADER.fullmatch(name)}
         content = (request.task, request.value, headers, due)
         slot = (to_bytes(request.key or ""), to_bytes(request.idempotency_key), any(due))
         first_content, first = self._firsts.setdefault(slot, (content, receipt))

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from .. import _named, _put, _runtime
+from .. import _encode, _named, _put, _runtime
 from .._message import Data, to_bytes
 from .._named import IfPending, Naming
 
@@ -110,10 +110,15 @@ class Request:
             raise ValueError("transaction excludes a name and a schedule")
 
     def encode_named(self, queue: str) -> bytes:
+        return _named.arguments_of(queue, *self.named_fields())
+
+    def named_fields(self) -> tuple[bytes, bytes]:
+        """Returns those of the request and those of its naming."""
         self.check_combination()
         naming = Naming(self.name, self.if_pending, self.cron, self.time_zone, self.every)
-        key = self.key or self.name
-        return _named.encode(queue, self.task, self.value, key, self.headers, None, None, self.put_delay, self.deliver_at, naming)
+        encoded_naming = _named.encode_naming(naming)
+        message = _encode.message(self.task, self.value, self.headers)
+        return _named.encode_request(message, self.key or self.name, self.put_delay, self.deliver_at, naming), encoded_naming
 
     def repeatable_for(self) -> float:
         """Returns for how many seconds a repeat of this put adds no second job. The release of a named put frees its name."""

@@ -13,6 +13,7 @@ from .._message import Data, Receipt
 from .._runtime import Job, block_on, wait_on
 from . import _named_calls, _outbox
 from ._destination import MIN_TIMEOUT_SECONDS, Destination
+from ._named_jobs import NamedEnqueues, NamedJob
 from ._request import Request
 
 T = TypeVar("T")
@@ -57,6 +58,7 @@ class Sender:
         self.outbox = _outbox.Outbox()
         self._clients = [] if client is None else [client]
         self._destination: Destination | None = None
+        self._named = NamedEnqueues()
         self._partitions = partitions
         self._ttl = ttl
         self._dedup_ms = dedup_ms
@@ -109,6 +111,9 @@ class Sender:
             return await wait_on(self._put_named(request))
         return await self.destination.aput(request)
 
+    def named_job(self, request: Request) -> NamedJob:
+        return NamedJob(request, margin=client_timeout(self._retry_for))
+
     def put_once(self, request: Request) -> Receipt:
         """Puts a named job like `Queue.put`, which does not create a missing queue."""
         return block_on(_named.publish(self.client._brokers, request.encode_named(self.name)))
@@ -129,8 +134,7 @@ class Sender:
         return _named_calls.status(self.destination, _job_status.encode(self.name, job_id, SUBSCRIBER))
 
     def _put_named(self, request: Request) -> Job[Receipt]:
-        longest_try = client_timeout(self._retry_for)
-        return _named_calls.put(self.destination, request.encode_named(self.name), request.repeatable_for() - longest_try)
+        return self._named.put(self.destination, self.named_job(request))
 
     def _cancel(self, name: str, key: Data | None) -> Job[bool]:
         return _named_calls.cancel(self.destination, _cancel.encode_named(self.name, name, key or name))
