@@ -46,6 +46,11 @@ pub struct Run {
 }
 
 impl Run {
+    /// The parts before and after one of its messages, unless they are empty.
+    pub fn without(self, id: Ordinal) -> impl DoubleEndedIterator<Item = Self> {
+        [self.below(id), self.from(id + 1)].into_iter().filter(|run| run.count > 0)
+    }
+
     pub const fn end(self) -> Ordinal {
         self.first + self.count as u64
     }

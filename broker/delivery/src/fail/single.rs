@@ -8,17 +8,16 @@ use super::poison::{SKIPPED, condemn};
 use crate::ids::{Ordinal, ordinal};
 use crate::lanes::{Calls, Class, Kind, Lane, LaneId, Lanes, detach};
 
-/// To lose a message that is in a piece, a lane is loaded and written again. At this length that takes 2 MB of memory, and an eighth of
-/// one write.
-pub(super) const MAX_REWRITTEN: u64 = 50_000;
-
 /// What it takes to condemn a message of a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     Ready,
-    /// The lane's ids below this one have to be loaded.
-    Load(Ordinal),
-    TooDeep,
+    /// The lane's first message has to be loaded.
+    Front,
+    /// The message's piece has to be loaded into the lane's patch.
+    Piece,
+    /// The lane has to be stored before it can have another patch.
+    Write,
 }
 
 /// The current lane that has the message, or has a gap where it would be.
@@ -32,33 +31,34 @@ pub fn holder<'a>(lanes: &'a Lanes, message: &StoredMessage<'_>) -> Option<(Lane
 pub fn reach(lane: &Lane, message: Ordinal) -> Reach {
     let backlog = &lane.backlog;
     if backlog.front().is_empty() {
-        Reach::Load(lane.first() + 1)
+        Reach::Front
     } else if message == lane.first() || message >= backlog.paged_to() || message < lane.dead_to() {
         Reach::Ready
-    } else if backlog.count() > MAX_REWRITTEN {
-        Reach::TooDeep
+    } else if backlog.patch().is_some_and(|patch| patch.can_remove(message)) {
+        Reach::Ready
+    } else if lane.is_in_write || backlog.patch().is_some_and(|patch| !patch.ids().is_empty()) {
+        Reach::Write
     } else {
-        backlog.gap().map_or(Reach::Ready, |gap| Reach::Load(gap.gap_end))
+        Reach::Piece
     }
 }
 
 /// Condemns an ordinary message, or asks for the part of its lane that is missing.
 pub fn interrupt(lanes: &mut Lanes, calls: &mut Calls, message: &StoredMessage<'_>) {
     let Some((id, lane)) = holder(lanes, message) else { return };
-    match reach(lane, ordinal(message.id)) {
-        Reach::Ready => {
-            lanes.adjust(id, |lane| lane.needed_to = 0);
-            condemn_alone(lanes, calls, false, id, ordinal(message.id));
-        }
-        Reach::Load(to) => _ = lanes.adjust(id, |lane| lane.needed_to = lane.needed_to.max(to)),
-        Reach::TooDeep => {}
+    let at = ordinal(message.id);
+    match reach(lane, at) {
+        Reach::Ready => _ = condemn_alone(lanes, calls, false, id, at),
+        Reach::Front => _ = lanes.adjust(id, |lane| lane.needed_to = lane.needed_to.max(lane.first() + 1)),
+        Reach::Piece => _ = lanes.adjust(id, |lane| lane.backlog.search(at)),
+        Reach::Write => {}
     }
 }
 
 /// Condemns a message that is [within reach](Reach::Ready), and no other. Returns the lane that has it now.
 pub fn condemn_alone(lanes: &mut Lanes, calls: &mut Calls, is_redelivery: bool, id: LaneId, message: Ordinal) -> Option<LaneId> {
     let lane = lanes.get(id)?;
-    let run = lane.backlog.loaded().find(|run| run.end() > message)?;
+
     let mut parts = vec![id];
     let mut own = id;
     if message >= lane.dead_to() {
@@ -79,6 +79,7 @@ pub fn condemn_alone(lanes: &mut Lanes, calls: &mut Calls, is_redelivery: bool, 
         call.lanes.extend(parts.into_iter().filter_map(|part| Some((part, lanes.get(part)?.flight?))));
     }
     // The record has to cover it, or a restart would send it.
+    let run = lanes.get(own)?.backlog.run_of(message)?;
     lanes.touch(run.from(message + 1).start);
     Some(own)
 }

@@ -8,12 +8,16 @@
 
 use std::collections::BTreeSet;
 
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
 
 use super::poison::{SKIPPED, condemn};
-use super::single::{self, MAX_REWRITTEN, Reach};
+use super::single::{self, Reach};
 use crate::ids::{Ordinal, ordinal};
-use crate::lanes::{Calls, LaneId, Lanes, RUN_BYTES};
+use crate::lanes::{Calls, LaneId, Lanes};
+
+/// The patches of this many lanes may exceed the memory, by about a megabyte.
+const MAX_SEARCHES: usize = 32;
 
 /// What taking jobs from the middle of their lanes may cost.
 #[derive(Clone, Copy, Debug)]
@@ -25,48 +29,55 @@ pub struct SweepLimits {
 }
 
 /// The result of a [`Demand::Sweep`](crate::Demand::Sweep).
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Swept {
     pub has_condemned: bool,
-    /// The demand has to be repeated after a scan of [`Rows::Needed`](crate::Rows::Needed).
+    /// The messages for which the demand has to be repeated.
+    pub left: Vec<MessageId>,
+    /// Some of them wait for a scan of [`Rows::Needed`](crate::Rows::Needed). Otherwise they wait for a write.
     pub needs_scan: bool,
 }
 
 /// Condemns the skipped ones among these ascending messages.
 pub fn sweep(lanes: &mut Lanes, calls: &mut Calls, messages: &[StoredMessage<'_>], limits: SweepLimits) -> Swept {
     let mut swept = Swept::default();
-    // This stays below the level at which an eviction would drop the loaded runs again.
-    let mut room = ((limits.allowance / 4 * 3).saturating_sub(lanes.index().tally().bytes) / RUN_BYTES) as u64;
-    let mut loading = BTreeSet::new();
+    let mut waiting = BTreeSet::new();
+    let mut searches = 0;
     for message in messages {
         let Some((id, lane)) = single::holder(lanes, message).filter(|_| lanes.skips().covers(message)) else { continue };
         let at = ordinal(message.id);
-        if at < lane.dead_to() || loading.contains(&id) {
+        if at < lane.dead_to() {
+            continue;
+        } else if waiting.contains(&id) {
+            swept.left.push(message.id);
             continue;
         }
-        let backlog = &lane.backlog;
-        let next = backlog.first_from(lane.dead_to()).filter(|next| *next >= lane.dead_to());
-        let is_next_loaded = next.is_some_and(|next| backlog.is_known_to_hold(next));
-        let reach = single::reach(lane, at);
-        let can_leave = backlog.count() <= MAX_REWRITTEN && lanes.index().tally().linked_bytes < limits.linked_bytes;
-        if at < lanes.skips().cover_of(lane) || (is_next_loaded && next == Some(at)) {
+        let is_next = lane.backlog.first_from(lane.dead_to()) == Some(at) && lane.backlog.is_known_to_hold(at);
+        if is_next || at < lanes.skips().cover_of(lane) {
             condemn_front(lanes, id, at + 1);
             swept.has_condemned = true;
-        } else if let Some(next) = next.filter(|_| !is_next_loaded) {
-            lanes.adjust(id, |lane| lane.needed_to = lane.needed_to.max(next + 1));
-            swept.needs_scan = true;
-        } else if let Reach::Load(to) = reach
-            && can_leave
-            && (lane.needed_to >= to || backlog.count() <= room)
-        {
-            room = room.saturating_sub(backlog.count());
-            loading.insert(id);
-            lanes.adjust(id, |lane| lane.needed_to = lane.needed_to.max(to));
-            swept.needs_scan = true;
-        } else if reach == Reach::Ready && can_leave {
-            lanes.adjust(id, |lane| lane.needed_to = 0);
-            swept.has_condemned |= single::condemn_alone(lanes, calls, false, id, at).is_some();
+            continue;
+        }
+        let tally = lanes.index().tally();
+        let reach = single::reach(lane, at);
+        let may_proceed = match reach {
+            Reach::Ready => tally.linked_bytes < limits.linked_bytes,
+            Reach::Front => true,
+            // Without linked lanes, a write would free no patch.
+            Reach::Piece => searches < MAX_SEARCHES && (tally.bytes < limits.allowance || tally.linked_bytes == 0),
+            Reach::Write => false,
+        };
+        if may_proceed {
+            single::interrupt(lanes, calls, message);
+        }
+        if may_proceed && reach == Reach::Ready {
+            swept.has_condemned = true;
+        } else {
+            searches += usize::from(reach == Reach::Piece);
+            swept.needs_scan |= may_proceed;
+            swept.left.push(message.id);
+            waiting.insert(id);
         }
     }
     swept

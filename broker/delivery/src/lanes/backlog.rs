@@ -6,7 +6,9 @@
 //! ```
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
+use super::patch::{Patch, PieceRow, end_of};
 use crate::ids::{Mark, Ordinal, Run};
 
 /// The memory of a run, with the average spare capacity of its list.
@@ -31,14 +33,39 @@ pub struct Paged {
     pub gap_end: Ordinal,
     tail: Vec<Run>,
     /// The end and the number of runs of each piece outside the gap. It is deleted once its messages are finished.
-    pieces: Vec<(Ordinal, usize)>,
-    /// A message was removed from a piece, so the next write replaces all of them.
-    is_outdated: bool,
+    pieces: Vec<PieceRow>,
+    patch: Option<Box<Patch>>,
 }
 
 impl Paged {
     const fn has_gap(&self) -> bool {
         self.gap_start.first < self.gap_end
+    }
+
+    /// The parts of the gap whose rows can be read, which are before and after the patch.
+    pub fn readable(&self) -> impl Iterator<Item = Range<Ordinal>> + use<> {
+        let patched = self.patch.as_deref().map_or(0..0, Patch::ids);
+        let before = self.gap_start.first..self.gap_end.min(patched.start);
+        let after = self.gap_start.first.max(patched.end)..self.gap_end;
+        [before, after].into_iter().filter(|ids| !ids.is_empty())
+    }
+
+    /// The pieces of the gap that are in the patch.
+    pub fn patched(&self) -> impl Iterator<Item = &Vec<Run>> {
+        self.patch.iter().flat_map(|patch| patch.pieces()).filter(|piece| self.ends_in_gap(piece))
+    }
+
+    fn ends_in_gap(&self, piece: &[Run]) -> bool {
+        self.gap_start.first < end_of(piece) && end_of(piece) <= self.gap_end
+    }
+
+    fn remove_from_patch(&mut self, id: Ordinal) -> Option<Run> {
+        let patch = self.patch.as_mut()?;
+        let removed = patch.remove(id)?;
+        for end in [&mut self.to, &mut self.gap_end].into_iter().filter(|end| **end == id + 1) {
+            *end = patch.end_before(id);
+        }
+        Some(removed)
     }
 }
 
@@ -101,7 +128,8 @@ impl Backlog {
 
     pub fn bytes(&self) -> usize {
         let paged = self.paged.as_ref().map_or(0, |paged| size_of::<Paged>() + paged.tail.len() * RUN_BYTES);
-        paged + self.front.len() * RUN_BYTES
+        let patch = self.patch().map_or(0, |patch| size_of::<Patch>() + patch.runs() * RUN_BYTES);
+        paged + patch + self.front.len() * RUN_BYTES
     }
 
     /// The number of runs that are in no piece.
@@ -113,7 +141,8 @@ impl Backlog {
 
     /// Whether this message is in the backlog, or lies in the gap.
     pub fn may_hold(&self, id: Ordinal) -> bool {
-        self.gap().is_some_and(|gap| (gap.gap_start.first..gap.gap_end).contains(&id)) || self.is_known_to_hold(id)
+        let is_in_gap = self.gap().is_some_and(|gap| (gap.gap_start.first..gap.gap_end).contains(&id));
+        (is_in_gap && !self.patch().is_some_and(|patch| patch.lacks(id))) || self.is_known_to_hold(id)
     }
 
     /// Unlike [`may_hold`](Self::may_hold), this leaves out the ids inside the gap, which can belong to any lane.
@@ -213,26 +242,46 @@ impl Backlog {
         self.end = last.map_or(0, Run::end).max(self.paged_to());
     }
 
-    /// Removes one message, and returns it as a run. If it is in a piece, there must be no gap.
+    /// Removes a message after the first, and returns it as a run. If it is in a piece, that must be in the patch.
     pub fn remove(&mut self, id: Ordinal) -> Option<Run> {
-        let (index, run) = self.loaded().enumerate().find(|(_, run)| (run.first..run.end()).contains(&id))?;
-        let others = [run.below(id), run.from(id + 1)].into_iter().filter(|run| run.count > 0);
-        if let Some(index) = index.checked_sub(self.front.len()) {
-            self.paged.as_mut()?.tail.splice(index..=index, others);
-        } else {
-            self.front.remove(index);
-            for run in others.rev() {
-                self.front.insert(index, run);
-            }
+        let removed = match self.paged.as_mut().filter(|paged| id < paged.to) {
+            Some(paged) => paged.remove_from_patch(id)?,
+            None => self.run_of(id)?.from(id).below(id + 1),
+        };
+        if let Some(paged) = self.paged.as_mut().filter(|paged| !paged.has_gap()) {
+            self.front.extend(std::mem::take(&mut paged.tail));
         }
-        if let Some(paged) = self.paged.as_mut().filter(|paged| id < paged.to) {
-            paged.to = 0;
-            paged.is_outdated = true;
+        if let Some(run) = self.run_of(id) {
+            let index = self.front.partition_point(|run| run.end() <= id);
+            if self.front.remove(index).is_some() {
+                for part in run.without(id).rev() {
+                    self.front.insert(index, part);
+                }
+            } else if let Some(paged) = &mut self.paged {
+                let index = paged.tail.partition_point(|run| run.end() <= id);
+                paged.tail.splice(index..=index, run.without(id));
+            }
         }
         self.count -= 1;
         let last = self.loaded().next_back();
         self.end = last.map_or(0, Run::end).max(self.paged_to());
-        Some(run.from(id).below(id + 1))
+        Some(removed)
+    }
+
+    pub fn patch(&self) -> Option<&Patch> {
+        self.paged.as_ref()?.patch.as_deref()
+    }
+
+    pub fn patch_mut(&mut self) -> Option<&mut Patch> {
+        self.paged.as_mut()?.patch.as_deref_mut()
+    }
+
+    /// Asks for the piece that has this message.
+    pub fn search(&mut self, id: Ordinal) {
+        let first = self.first();
+        if let Some(paged) = &mut self.paged {
+            paged.patch.get_or_insert_default().search(id, first);
+        }
     }
 
     /// Notes that the record has a new piece.
@@ -246,18 +295,24 @@ impl Backlog {
         self.paged.is_some()
     }
 
-    /// Whether a piece outside the gap ends here.
-    pub fn has_piece(&self, end: Ordinal) -> bool {
-        self.paged.as_ref().is_some_and(|paged| paged.pieces.iter().any(|(other, _)| *other == end))
-    }
-
-    /// Returns the pieces that are outdated or have no unfinished message left, and forgets them.
-    pub fn take_finished_pieces(&mut self) -> Vec<(Ordinal, usize)> {
+    /// Returns the rows that are finished or replaced, and forgets them. The caller stores the pieces of the patch in the same write.
+    pub fn take_outdated_pieces(&mut self) -> Vec<PieceRow> {
         let first = if self.is_empty() { Ordinal::MAX } else { self.first() };
         let Some(paged) = &mut self.paged else { return Vec::new() };
-        let finished = paged.pieces.extract_if(.., |(end, _)| paged.is_outdated || *end <= first).collect();
+        let mut outdated = Vec::new();
+        if let Some(mut patch) = paged.patch.take() {
+            outdated = patch.begin_write(first);
+            paged.pieces.retain(|(end, _)| !patch.ids().contains(&(end - 1)));
+            for piece in patch.pieces() {
+                if !paged.ends_in_gap(piece) {
+                    paged.pieces.push((end_of(piece), piece.len()));
+                }
+            }
+            paged.patch = Some(patch);
+        }
+        outdated.extend(paged.pieces.extract_if(.., |(end, _)| *end <= first));
         self.paged.take_if(|paged| paged.to <= first);
-        finished
+        outdated
     }
 
     /// Forgets the pieces of a record that is no longer used. All their messages must be finished.

@@ -102,7 +102,8 @@ impl Entry {
             slot: is_filed.then_some(Slot { class: *class, order: lane.order, is_member: lane.has_group() && class.is_ready() }),
             topic: if is_filed && class.is_ready() { lane.topic.clone() } else { None },
             place: has_messages.then(|| lane.place()),
-            needs_piece: backlog.gap().is_some_and(|gap| gap.gap_start.first < lane.needed_to || (is_active && !has_next)),
+            needs_piece: backlog.gap().is_some_and(|gap| gap.gap_start.first < lane.needed_to || (is_active && !has_next))
+                || lane.searches_from().is_some(),
             needs_lookup: !lane.is_resolved,
             tally: Tally {
                 messages: backlog.count(),

@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::backlog::Backlog;
 use super::class::{Class, Classes, Rules};
+use super::patch::Patch;
 use super::setback::{Cause, History, Setback, Trouble, Wake};
 use super::sorting::Subject;
 use super::turns::Round;
@@ -218,7 +219,13 @@ impl Lane {
         let text = self.key().map_or(0, <[u8]>::len) + self.setback.as_ref().map_or(0, |setback| setback.error.len());
         let text = text + self.topic.as_ref().map_or(0, |topic| topic.name.len());
         let rows = if self.kind == Kind::Named { 4 } else { 3 };
-        rows * (ROW_BYTES + text + inline * ENCODED_RUN_BYTES) + runs * ENCODED_RUN_BYTES
+        let patched = self.backlog.patch().map_or(0, Patch::runs);
+        rows * (ROW_BYTES + text + inline * ENCODED_RUN_BYTES) + (runs + patched) * ENCODED_RUN_BYTES
+    }
+
+    /// Where the search for its patch continues. The pieces of an unconfirmed write may not be there yet.
+    pub fn searches_from(&self) -> Option<Ordinal> {
+        self.backlog.patch().filter(|_| !self.is_in_write)?.searches_from()
     }
 
     pub fn first(&self) -> Ordinal {

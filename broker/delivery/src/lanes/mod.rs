@@ -32,6 +32,7 @@ mod line;
 mod naming;
 mod pacer;
 mod parking;
+mod patch;
 mod pool;
 mod selection;
 mod set;
@@ -54,6 +55,7 @@ pub use lane::{ENCODED_RUN_BYTES, GIVEN_UP, INLINE_RUNS, Kind, LANE_BYTES, Lane,
 pub use line::{NextTurn, requeue_group};
 pub use naming::{Group, LaneId, Naming};
 pub use pacer::{Pacer, pace_new_keys};
+pub use patch::{PIECE_RUNS, Patch, end_of};
 pub use pool::Pool;
 pub use selection::{Selection, Skips};
 pub use set::Lanes;

@@ -201,8 +201,12 @@ impl Census {
             }
             return;
         }
-        let gap = lane.backlog.gap().filter(|gap| gap.gap_start.first < self.stop);
-        self.gaps.extend(gap.map(|gap| (id, gap.gap_start.first.max(ids.start)..gap.gap_end)).filter(|(_, gap)| !gap.is_empty()));
+        let Some(gap) = lane.backlog.gap() else { return };
+        for run in gap.patched().flatten() {
+            self.add_run(run.from(gap.gap_start.first.max(ids.start)));
+        }
+        let parts = gap.readable().map(|part| part.start.max(ids.start)..part.end);
+        self.gaps.extend(parts.filter(|part| !part.is_empty() && part.start < self.stop).map(|part| (id, part)));
     }
 
     fn add_run(&mut self, run: Run) {

@@ -12,10 +12,12 @@ use super::codec::{decode_lane, decode_piece};
 use super::head::Damaged;
 use super::keys::{Cursor, Index, Token, head_key, only, piece_key};
 use super::parked::{order_in_pool, order_of_group};
-use super::snapshot::PIECE_RUNS;
+
 use super::state::Record;
-use crate::ids::{Ordinal, ordinal};
-use crate::lanes::{Cause, Class, Classes, Group, GroupEvent, Groups, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES, TopicPool};
+use crate::ids::{Ordinal, Run, ordinal};
+use crate::lanes::{
+    Cause, Class, Classes, Group, GroupEvent, Groups, LANE_BYTES, Lane, LaneId, Lanes, PIECE_RUNS, RUN_BYTES, TopicPool,
+};
 use crate::tasks::{TopicId, Unserved};
 
 /// Only the keys of these rows are used, so they are read in larger pages than lanes are.
@@ -26,6 +28,8 @@ const COUNT_PAGE: usize = 2048;
 const MAX_LOOKUPS: usize = 1024;
 /// More runs than this add nothing to a call, or to the reload before it.
 const MAX_RUNS_PER_LANE: usize = 4096;
+/// A step of the search for a patch reads up to 100 KB.
+const SEARCHED_PIECES: usize = 16;
 
 /// A scan of the table.
 #[derive(Clone, Debug)]
@@ -47,6 +51,7 @@ enum Purpose {
     OldestReady,
     Lookup(LaneId),
     Pieces(LaneId),
+    Patch(LaneId),
     Keys,
     /// The next lanes of a group, in an index that is sorted by group.
     Group(Index, Option<TopicId>, Group),
@@ -140,6 +145,24 @@ impl Query {
         Self { token, keys: index.keys_from(token, from), limit, purpose }
     }
 
+    /// The next pieces for a lane's patch, or else for its front.
+    fn pieces(token: Token, id: LaneId, lanes: &Lanes, allowance: usize) -> Option<Self> {
+        let lane = lanes.get(id)?;
+        let keys = |ids: Range<Ordinal>| piece_key(token, id, ids.start + 1)..piece_key(token, id, ids.end + 1);
+        if let Some(from) = lane.searches_from() {
+            return Some(Self {
+                token,
+                keys: keys(from..lane.backlog.paged_to()),
+                limit: SEARCHED_PIECES,
+                purpose: Purpose::Patch(id),
+            });
+        }
+        // If the patch has the whole gap, this finds no row.
+        let ids = lane.backlog.gap()?.readable().next().unwrap_or(0..1);
+        let limit = (2 * runs_to_keep(lane, lanes.len(), allowance)).div_ceil(PIECE_RUNS);
+        Some(Self { token, keys: keys(ids), limit, purpose: Purpose::Pieces(id) })
+    }
+
     fn lookup(token: Token, id: LaneId) -> Self {
         Self { token, keys: only(Index::Key.key(token, (0, id))), limit: 1, purpose: Purpose::Lookup(id) }
     }
@@ -151,13 +174,7 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     let index = lanes.index();
     let sizes = Sizes::of(allowance);
     let lookups = index.needing_lookups().take(MAX_LOOKUPS).map(|id| Query::lookup(*token, id));
-    let pieces = index.needing_pieces().take(sizes.page).filter_map(move |id| {
-        let lane = lanes.get(id)?;
-        let gap = lane.backlog.gap()?;
-        let keys = piece_key(*token, id, gap.gap_start.first + 1)..piece_key(*token, id, gap.gap_end + 1);
-        let limit = (2 * runs_to_keep(lane, lanes.len(), allowance)).div_ceil(PIECE_RUNS);
-        Some(Query { token: *token, keys, limit, purpose: Purpose::Pieces(id) })
-    });
+    let pieces = index.needing_pieces().take(sizes.page).filter_map(move |id| Query::pieces(*token, id, lanes, allowance));
     let has_given_up = lanes.rules().given_up_below.checked_sub(1).is_some_and(|last| record.may_reach(last));
     // Evicted lanes that wait for their letters must not come back before there is use for them.
     let needs_letters = has_given_up && index.count(Class::DEAD) == 0 && absent.count(Class::FORMER) == 0;
@@ -307,7 +324,8 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
     pub fn apply(mut self, query: &Query, rows: &[Row]) -> Result<(), Damaged> {
         let index = match query.purpose {
             Purpose::Head | Purpose::Count(..) => return Ok(()),
-            Purpose::Pieces(id) => return self.fill(id, rows),
+            Purpose::Pieces(id) => return self.fill(id, decode_pieces(rows)?),
+            Purpose::Patch(id) => return self.patch(id, decode_pieces(rows)?),
             Purpose::Next(index) | Purpose::Group(index, ..) => index,
             Purpose::Pool(..) => Index::Class(Class::PARKED),
             Purpose::Sweep(class, _) => Index::Class(class),
@@ -408,11 +426,22 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         Ok(())
     }
 
-    fn fill(&mut self, id: LaneId, rows: &[Row]) -> Result<(), Damaged> {
-        let pieces: Option<Vec<_>> = rows.iter().map(|(_, value)| decode_piece(value)).collect();
-        let pieces = pieces.ok_or(Damaged("a piece cannot be decoded"))?;
+    fn patch(&mut self, id: LaneId, pieces: Vec<Vec<Run>>) -> Result<(), Damaged> {
+        if pieces.is_empty() {
+            return Err(Damaged("a piece is missing"));
+        }
+        self.lanes.update(id, |lane| lane.backlog.patch_mut().map(|patch| patch.load(pieces)));
+        Ok(())
+    }
+
+    fn fill(&mut self, id: LaneId, mut pieces: Vec<Vec<Run>>) -> Result<(), Damaged> {
         let mut room = self.lanes.get(id).map_or(0, |lane| runs_to_keep(lane, self.lanes.len(), self.allowance));
         let is_whole = self.lanes.update(id, |lane| {
+            if let (Some(gap), Some(patch)) = (lane.backlog.gap(), lane.backlog.patch())
+                && patch.ids().contains(&gap.gap_start.first)
+            {
+                pieces.splice(..0, gap.patched().cloned());
+            }
             for piece in &pieces {
                 room -= lane.backlog.fill(piece, room);
                 if room == 0 {
@@ -423,4 +452,8 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         });
         if is_whole == Some(false) { Err(Damaged("a piece is missing")) } else { Ok(()) }
     }
+}
+
+fn decode_pieces(rows: &[Row]) -> Result<Vec<Vec<Run>>, Damaged> {
+    rows.iter().map(|(_, value)| decode_piece(value).ok_or(Damaged("a piece cannot be decoded"))).collect()
 }

@@ -9,12 +9,12 @@ use super::keys::{Token, piece_key, rows_of_lane};
 use super::parked;
 use super::state::Record;
 use crate::ids::{Mark, Ordinal, Run};
-use crate::lanes::{Class, Classes, ENCODED_RUN_BYTES, INLINE_RUNS, Lane, LaneId, Lanes, Stored, Timeline};
+use crate::lanes::{
+    Class, Classes, ENCODED_RUN_BYTES, INLINE_RUNS, Lane, LaneId, Lanes, PIECE_RUNS, Patch, Stored, Timeline, end_of,
+};
 
 /// A table takes 7 MiB in one write. The rest is the margin of the estimate.
 const MAX_WRITE_BYTES: usize = 5 << 20;
-/// A piece is read whole even if only a few of its runs fit in memory, so it is kept to a few kilobytes.
-pub(super) const PIECE_RUNS: usize = 512;
 
 /// The changes of a write, apart from the head, and the totals for the head.
 #[derive(Debug)]
@@ -150,12 +150,15 @@ struct Writer {
 impl Writer {
     /// Stores a lane's messages below `limit`.
     fn store(&mut self, id: LaneId, lane: &mut Lane, limit: Ordinal) {
-        let finished = lane.backlog.take_finished_pieces();
-        let runs = self.page_out(id, lane, limit);
-        // A new piece may have the key of an outdated one.
-        for (end, runs) in finished.into_iter().filter(|(end, _)| !lane.backlog.has_piece(*end)) {
+        let mut outdated = lane.backlog.take_outdated_pieces();
+        for piece in lane.backlog.patch().into_iter().flat_map(Patch::pieces) {
+            outdated.retain(|(end, _)| *end != end_of(piece));
+            self.changes.push(Change::put(piece_key(self.token, id, end_of(piece)), encode_piece(piece)));
+        }
+        for (end, runs) in outdated {
             self.changes.push(Change::delete(piece_key(self.token, id, end), runs * ENCODED_RUN_BYTES));
         }
+        let runs = self.page_out(id, lane, limit);
         let count = lane.backlog.count_below(limit);
         // Only the covered part of a loose lane counts for its place.
         let place = if lane.kind.is_loose() { lane.place().min(limit - 1) } else { lane.place() };
@@ -195,7 +198,7 @@ impl Writer {
         let whole = runs.partition_point(|run| run.end() <= limit);
         if whole > INLINE_RUNS {
             for piece in runs.drain(..whole).as_slice().chunks(PIECE_RUNS) {
-                let end = piece.last().map_or(0, |run| run.end());
+                let end = end_of(piece);
                 self.changes.push(Change::put(piece_key(self.token, id, end), encode_piece(piece)));
                 lane.backlog.add_piece(end, piece.len());
             }

@@ -153,7 +153,15 @@ pub fn begin_write(
 /// Notes that the latest write is durable.
 pub fn confirm(record: &mut Record, lanes: &mut Lanes) {
     record.unconfirmed = None;
-    lanes.adjust_where(|lane| lane.is_in_write, |lane| lane.is_in_write = false);
+    lanes.adjust_where(
+        |lane| lane.is_in_write,
+        |lane| {
+            lane.is_in_write = false;
+            if let Some(patch) = lane.backlog.patch_mut() {
+                patch.confirm();
+            }
+        },
+    );
 }
 
 /// Asks for a write if the wall clock was stepped, or the record could pass messages that the filter excludes.

@@ -29,8 +29,8 @@ pub enum Whereabouts {
     InRecord,
     /// It has yet to be read, or sorted into its lane.
     Unsorted,
-    /// It is in the middle of a stored backlog that is too long to write again.
-    TooDeep,
+    /// The record has to be written before the event can reach it.
+    AwaitsWrite,
 }
 
 /// A message of a [`Target`] that is in a call.
@@ -67,8 +67,8 @@ impl Details<'_> {
         }
         match single::holder(lanes, message).map(|(_, lane)| single::reach(lane, id)) {
             Some(Reach::Ready) => Whereabouts::InLane,
-            Some(Reach::Load(_)) => Whereabouts::InRecord,
-            Some(Reach::TooDeep) => Whereabouts::TooDeep,
+            Some(Reach::Front | Reach::Piece) => Whereabouts::InRecord,
+            Some(Reach::Write) => Whereabouts::AwaitsWrite,
             None if self.message(message.id, Some(message), true, lanes.rules().now).is_finished => Whereabouts::Finished,
             None => Whereabouts::Unsorted,
         }

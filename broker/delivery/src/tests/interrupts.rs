@@ -51,7 +51,9 @@ impl Model {
                 self.disk.flush(&mut self.delivery, self.now);
                 assert!(self.delivery.running(Target::Message(message.id)).iter().all(|job| job.is_stored || !job.is_condemned));
             }
-            if found != Whereabouts::InRecord {
+            if found == Whereabouts::AwaitsWrite && !self.disk.is_failing {
+                self.disk.store_record(&mut self.delivery, Occasion::Final, self.now);
+            } else if found != Whereabouts::InRecord {
                 return found;
             }
             rows = Rows::Needed;

@@ -9,7 +9,7 @@ use super::interrupts::leaked;
 use super::log::{self, TOPIC, id_of};
 use super::model::Model;
 use super::random::{disturb, model, recover, seeds};
-use crate::{Action, Demand, Event, LANE_BYTES, Listing, Parallelism, Rows, Selection};
+use crate::{Action, Demand, Event, LANE_BYTES, Listing, Occasion, Parallelism, Rows, Selection};
 
 impl Model {
     fn select(&self, topic: &[u8]) -> Selection {
@@ -40,11 +40,20 @@ impl Model {
     fn sweep(&mut self) {
         let (numbers, _) = self.list(self.delivery.details().skips(), Listing::Uncondemned);
         for page in numbers.chunks(20) {
-            let messages = &*Vec::from_iter(page.iter().map(|number| *leaked(self.message(*number)))).leak();
-            self.load(Rows::Among(messages));
-            self.load(Rows::Holding(messages));
-            while matches!(self.delivery.poll(Demand::Sweep(messages), self.now), Some(Action::Swept(swept)) if swept.needs_scan)
-            {
+            let mut left = Vec::from_iter(page.iter().map(|number| *leaked(self.message(*number))));
+            for round in 0.. {
+                assert!(round < 1000, "the sweep does not end");
+                let messages = &*left.clone().leak();
+                self.load(Rows::Among(messages));
+                self.load(Rows::Holding(messages));
+                let Some(Action::Swept(swept)) = self.delivery.poll(Demand::Sweep(messages), self.now) else { break };
+                left.retain(|message| swept.left.contains(&message.id));
+                if left.is_empty() || (self.disk.is_failing && !swept.needs_scan) {
+                    break;
+                }
+                if !swept.needs_scan {
+                    self.disk.store_record(&mut self.delivery, Occasion::Memory, self.now);
+                }
                 self.load(Rows::Needed);
             }
             self.run(1);
@@ -83,25 +92,63 @@ fn a_paused_backlog_is_counted_and_swept_in_little_memory() {
 }
 
 #[test]
-fn jobs_are_swept_from_the_middle_of_a_stored_backlog() {
+fn jobs_are_swept_from_backlogs_that_do_not_fit_in_memory() {
+    // Every second job, a block in the middle, and the end of each backlog.
+    let patterns: [fn(usize) -> u8; 3] = [
+        |number| u8::from(number % 2 == 0 && number > 3),
+        |number| u8::from((1000..4000).contains(&number)),
+        |number| u8::from(number > 2500),
+    ];
+    for task_of in patterns {
+        let mut model = stored_backlogs(task_of, 6000);
+        model.skip_task(&[1]);
+        model.restart();
+        model.run(1000);
+        model.most_memory = 0;
+        model.sweep();
+        assert_eq!(model.letters, model.set_aside);
+        assert!(model.most_memory < 3000 * crate::lanes::RUN_BYTES, "{}", model.most_memory);
+        model.restart();
+        model.workers.paused.clear();
+        model.drain();
+    }
+}
+
+/// Three keys, each of which waits for a paused task.
+fn stored_backlogs(task_of: fn(usize) -> u8, jobs: u32) -> Model {
     let mut model = Model::new(2);
     model.memory = 20 * LANE_BYTES;
+    model.delivery.check_every = 7;
     model.workers.set(&[(&[0, 1], 2)]);
-    model.workers.paused = [0].into();
-    model.task_of = |number| u8::from(number % 2 == 0 && number > 3);
-    model.put((0..1200).map(|number| number % 3));
+    model.workers.paused = [0, 1].into();
+    model.task_of = task_of;
+    model.put((0..jobs).map(|number| number % 3));
     model.run(20_000);
-    model.skip_task(&[1]);
-    model.restart();
-    model.run(1000);
     assert!(!model.delivery.details().is_in_memory());
-    model.memory = usize::MAX;
-    model.run(1);
-    model.sweep();
-    assert_eq!(model.letters, model.set_aside);
-    model.crash();
-    model.workers.paused.clear();
-    model.drain();
+    model
+}
+
+#[test]
+fn a_patched_backlog_is_delivered_whether_or_not_its_write_succeeds() {
+    for seed in seeds(12) {
+        fastrand::seed(seed.into());
+        let mut model =
+            stored_backlogs(|number| u8::from(number % 400 > 150 || fastrand::u8(..4) == 0), fastrand::u32(600..1200));
+        model.skip_task(&[1]);
+        model.workers.paused.clear();
+        for _ in 0..6 {
+            model.disk.is_failing = fastrand::u8(..3) > 0;
+            model.memory = fastrand::usize(20..200) * LANE_BYTES;
+            model.sweep();
+            model.run(fastrand::u32(1..30));
+            if fastrand::u8(..3) == 0 {
+                model.crash();
+            }
+        }
+        model.disk.is_failing = false;
+        recover(&mut model);
+        assert!(!model.letters.is_disjoint(&model.interrupted));
+    }
 }
 
 #[test]

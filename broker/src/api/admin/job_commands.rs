@@ -143,9 +143,6 @@ impl Place<'_> {
     fn refusal(self, why: Uninterrupted) -> Refusal {
         match why {
             Uninterrupted::Unskippable(why) => self.unskippable(why),
-            Uninterrupted::TooDeep => {
-                wrong_state("the message is inside a very long backlog: skip its key, or wait for its turn".to_owned())
-            }
             Uninterrupted::NotStored(reason) => Refusal::busy(format!(
                 "no handler was cancelled in {}, and a restart would undo the skip, because {reason}; repeat the command",
                 self.name()

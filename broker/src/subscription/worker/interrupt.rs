@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Event, Rows, Target, Whereabouts};
+use hqueue_delivery::{Event, Occasion, Rows, Target, Whereabouts};
 use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::stored::StoredMessage;
 use parking_lot::Mutex;
@@ -36,8 +36,7 @@ pub struct Interrupted {
 #[derive(Debug)]
 pub enum Uninterrupted {
     Unskippable(KeyUnskippable),
-    /// The message is in the middle of a very long backlog.
-    TooDeep,
+
     /// The messages are condemned, but a restart would forget that.
     NotStored(String),
 }
@@ -103,12 +102,17 @@ impl Commands<'_> {
                 tokio::task::yield_now().await;
                 (found, cancellation) = worker.update(|state| try_condemn(state, message, false))?;
             }
+            if found == Whereabouts::AwaitsWrite && !is_dry_run {
+                keeper.write(Occasion::Final).await.ok_or(KeyUnskippable::NotYet)?;
+                tokio::task::yield_now().await;
+                continue;
+            }
             drop(keeper);
             match found {
                 Whereabouts::Finished => return Ok(None),
                 Whereabouts::InLane => return Ok(Some(cancellation)),
-                Whereabouts::InRecord if is_dry_run => return Ok(Some(cancellation)),
-                Whereabouts::TooDeep => return Err(Uninterrupted::TooDeep),
+                Whereabouts::InRecord | Whereabouts::AwaitsWrite if is_dry_run => return Ok(Some(cancellation)),
+
                 _ => {}
             }
             let key = message.header(KEY_HEADER).unwrap_or_default();

@@ -13,10 +13,10 @@ use super::inventory::{Inventory, messages_of};
 use super::keeper::{Keeper, PAGE_JOBS};
 use super::state::WorkerState;
 
-/// A pass clears as many mixed backlogs as fit in memory. A million jobs need a few dozen by calculation, at 256 MiB.
-const MAX_PASSES: u32 = 64;
-/// Delivery cannot use its record during the scans for a page. Even the smallest ones uncover a page of jobs in this many.
-const MAX_SCANS: usize = PAGE_JOBS;
+/// A pass can miss jobs that move between lanes meanwhile, so another follows. Those that evade this many wait for their turns.
+const MAX_PASSES: u32 = 8;
+/// Delivery cannot use its record during the scans and writes for a page. A page needs a few dozen, and the next pass does the rest.
+const MAX_ROUNDS: usize = 512;
 /// The wait after a pass that has failed doubles between these.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// A page may have to wait until a crowd of keys before it has been sorted.
@@ -52,10 +52,6 @@ async fn run(worker: Arc<impl Host>) {
         && passes < MAX_PASSES
         && !worker.lock().is_closed
     {
-        if passes > 0 {
-            // This frees the backlogs that the last pass has loaded. `status` reports a failure.
-            Keeper::new(&worker).await.write(Occasion::Memory).await;
-        }
         if let Some(result) = pass(&worker).await {
             found = result;
             passes += 1;
@@ -98,14 +94,20 @@ async fn sweep(worker: &Arc<impl Host>, jobs: &[StoredMessage<'_>]) -> Option<Fo
     let mut keeper = Keeper::new(worker).await;
     keeper.load_holders(jobs).await?;
     let mut found = Found::Unreachable;
-    for _ in 0..MAX_SCANS {
-        let action = worker.update(|state| if state.is_closed { None } else { state.poll(Demand::Sweep(jobs)) });
+    let mut left = jobs.to_vec();
+    for _ in 0..MAX_ROUNDS {
+        let action = worker.update(|state| if state.is_closed { None } else { state.poll(Demand::Sweep(&left)) });
         let Some(Action::Swept(swept)) = action else { return None };
         if swept.has_condemned {
             found = Found::Condemned;
         }
-        if !swept.needs_scan {
+        left.retain(|job| swept.left.binary_search(&job.id).is_ok());
+        if left.is_empty() {
             break;
+        }
+        if !swept.needs_scan {
+            keeper.write(Occasion::Memory).await?;
+            keeper.load_holders(&left).await?;
         }
         keeper.load(Rows::Needed).await?;
     }
