@@ -36,6 +36,7 @@ pub struct Dispatch<'a> {
 /// What a partition could send.
 pub fn bid(room: Room<'_>, retry: &RetryState, redrives: Option<&Redrives>, can_read: bool) -> Bid {
     let mut bid = Bid::default();
+    bid.offers.reserve_exact(room.lanes.index().topics().len());
     for offer in choose::offers(room.lanes, retry, false) {
         if offer.share.task.is_none() && room.lanes.is_sorted_by_task() {
             bid.is_incomplete = true;

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use crate::fail::RetryState;
-use crate::lanes::{Class, Classes, Group, Lanes, Pool};
+use crate::lanes::Lanes;
 use crate::shares::Offer;
 use crate::tasks::{Share, TopicId};
 
@@ -32,25 +32,13 @@ pub fn throttled_until(lanes: &Lanes, retry: &RetryState) -> Option<Instant> {
 
 /// An offer for each pool that has a ready lane.
 pub fn offers<'a>(lanes: &'a Lanes, retry: &'a RetryState, is_redrive: bool) -> impl Iterator<Item = Offer> + use<'a> {
-    lanes.pools_for(None).filter_map(move |(task, pool)| {
-        let open = retry.open_classes(task, lanes.rules().now);
-        let idle = open.and(pool.files().classes());
-        let key_calls = if idle.is_empty() { fewest_calls(pool, open)? } else { 0 };
-        let is_fresh = !idle.and(Classes::FRESH.with(Class::SUSPECT)).is_empty();
-        Some(Offer { share: Share { task, is_redrive }, key_calls, is_fresh })
+    let open = move |task| retry.open_classes(task, lanes.rules().now);
+    let common = lanes.index().common().readiness(open(None)).map(|ready| (None, ready));
+    let tasks =
+        lanes.index().topics().readiness(lanes.roster(), move |task| open(Some(task))).map(|(task, ready)| (Some(task), ready));
+    common.into_iter().chain(tasks).map(move |(task, ready)| Offer {
+        share: Share { task, is_redrive },
+        key_calls: ready.key_calls,
+        is_fresh: ready.is_fresh,
     })
-}
-
-/// The fewest calls of a ready key, among those that have any.
-fn fewest_calls(pool: &Pool, open: Classes) -> Option<u32> {
-    let groups = pool.groups()?;
-    let mut fewest = None;
-    for (_, id) in open.and(groups.busy().classes()).iter().flat_map(|class| groups.busy().iter(class, 0)) {
-        let calls = groups.calls(Group::of(id));
-        if calls == 1 {
-            return Some(1);
-        }
-        fewest = Some(calls.min(fewest.unwrap_or(u32::MAX)));
-    }
-    fewest
 }

@@ -24,6 +24,13 @@ pub(super) struct Slot {
     pub(super) is_member: bool,
 }
 
+/// What a pool could send. [`Offer`](crate::Offer) describes the fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Readiness {
+    pub key_calls: u32,
+    pub is_fresh: bool,
+}
+
 impl Pool {
     pub const fn files(&self) -> &Files {
         &self.files
@@ -37,6 +44,27 @@ impl Pool {
     #[inline]
     pub fn classes(&self) -> Classes {
         self.files.classes().or(self.groups().map(|groups| groups.busy().classes()).unwrap_or_default())
+    }
+
+    /// Returns `None` if no lane of these classes is ready.
+    pub fn readiness(&self, open: Classes) -> Option<Readiness> {
+        let idle = open.and(self.files.classes());
+        let key_calls = if idle.is_empty() { self.fewest_calls(open)? } else { 0 };
+        Some(Readiness { key_calls, is_fresh: !idle.and(Classes::FRESH.with(Class::SUSPECT)).is_empty() })
+    }
+
+    /// The fewest calls of a ready key, among those that have any.
+    fn fewest_calls(&self, open: Classes) -> Option<u32> {
+        let groups = self.groups()?;
+        let mut fewest = None;
+        for (_, id) in open.and(groups.busy().classes()).iter().flat_map(|class| groups.busy().iter(class, 0)) {
+            let calls = groups.calls(Group::of(id));
+            if calls == 1 {
+                return Some(1);
+            }
+            fewest = Some(calls.min(fewest.unwrap_or(u32::MAX)));
+        }
+        fewest
     }
 
     pub const fn turns(&self) -> Turns {

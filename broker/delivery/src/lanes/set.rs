@@ -97,6 +97,7 @@ impl Lanes {
 
     pub fn set_roster(&mut self, roster: Option<Arc<Roster>>) {
         self.roster.clone_from(&roster);
+        self.index.topics().forget_readiness();
         self.revision += 1;
         let roster = roster.as_deref().unwrap_or(&EVERY_TOPIC);
         self.adjust_where(|lane| lane.topic_id().is_some_and(|topic| roster.restricts(topic) != lane.is_restricted), |_| ());

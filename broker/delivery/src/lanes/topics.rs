@@ -8,13 +8,14 @@
 //!
 //! A group can have members in several pools. The common pool counts its calls and keeps its pace, and the others follow that.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::class::Class;
+use super::class::{Class, Classes};
 use super::groups::GroupEvent;
 use super::naming::{Group, LaneId};
-use super::pool::{Pool, Slot};
+use super::pool::{Pool, Readiness, Slot};
 use super::turns::Turn;
 use crate::tasks::{Roster, Topic, TopicId, Unserved};
 
@@ -37,12 +38,33 @@ pub struct TopicPool {
 
 #[derive(Debug, Default)]
 pub struct TopicPools {
-    pools: BTreeMap<TopicId, Box<TopicPool>>,
+    pools: BTreeMap<TopicId, Cached>,
+    /// The pools that have absent or parked lanes.
+    partly_stored: BTreeSet<TopicId>,
     /// The pools in which each group has members or parked lanes.
     followers: BTreeSet<(Group, TopicId)>,
 }
 
+/// A partition bids several times for each job, which changes only one of its pools.
+#[derive(Debug)]
+struct Cached {
+    pool: Box<TopicPool>,
+    /// The last result of [`TopicPools::readiness`], with the classes that were open.
+    readiness: Cell<Option<(Classes, Option<Readiness>)>>,
+}
+
+impl Cached {
+    fn pool_mut(&mut self) -> &mut TopicPool {
+        self.readiness.set(None);
+        &mut self.pool
+    }
+}
+
 impl TopicPools {
+    pub fn len(&self) -> usize {
+        self.pools.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.pools.is_empty()
     }
@@ -52,11 +74,11 @@ impl TopicPools {
     }
 
     pub fn get(&self, topic: TopicId) -> Option<&TopicPool> {
-        self.pools.get(&topic).map(|pool| &**pool)
+        self.pools.get(&topic).map(|cached| &*cached.pool)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &TopicPool> + Clone {
-        self.pools.values().map(|pool| &**pool)
+        self.pools.values().map(|cached| &*cached.pool)
     }
 
     /// The lanes of a pool share one copy of its topic's name.
@@ -76,6 +98,31 @@ impl TopicPools {
         self.iter().filter(|pool| roster.why_unserved(pool.topic.id).is_none())
     }
 
+    /// The served pools that have a ready lane in their `open` classes.
+    pub fn readiness(&self, roster: &Roster, open: impl Fn(TopicId) -> Classes) -> impl Iterator<Item = (TopicId, Readiness)> {
+        self.pools.iter().filter_map(move |(&topic, cached)| {
+            let open = open(topic);
+            let current = || cached.pool.pool.readiness(open).filter(|_| roster.why_unserved(topic).is_none());
+            let (_, readiness) = cached.readiness.get().filter(|(then, _)| *then == open).unwrap_or_else(|| (open, current()));
+            #[cfg(test)]
+            assert_eq!(readiness, current());
+            cached.readiness.set(Some((open, readiness)));
+            Some((topic, readiness?))
+        })
+    }
+
+    /// Has to follow every change of the roster.
+    pub(super) fn forget_readiness(&self) {
+        for cached in self.pools.values() {
+            cached.readiness.set(None);
+        }
+    }
+
+    /// Whether some pool has lanes that are only in the record.
+    pub fn is_partly_stored(&self) -> bool {
+        !self.partly_stored.is_empty()
+    }
+
     /// The first few pools that are not served for this reason.
     pub fn listed<'a>(&'a self, roster: &'a Roster, why: Unserved) -> impl Iterator<Item = &'a TopicPool> + Clone {
         self.iter().filter(move |pool| roster.why_unserved(pool.topic.id) == Some(why)).take(LISTED)
@@ -86,7 +133,7 @@ impl TopicPools {
     }
 
     pub(super) fn take_turn(&mut self, topic: TopicId, turn: Turn) {
-        if let Some(waiting) = self.pools.get_mut(&topic) {
+        if let Some(waiting) = self.pools.get_mut(&topic).map(Cached::pool_mut) {
             waiting.pool.take_turn(turn);
         }
     }
@@ -104,27 +151,27 @@ impl TopicPools {
 
     /// Applies an event about a group's parked lanes.
     pub(super) fn note(&mut self, topic: TopicId, group: Group, event: GroupEvent, common: &mut Pool, limit: u32) {
-        let Some(pool) = self.pools.get_mut(&topic) else { return };
+        let Some(pool) = self.pools.get_mut(&topic).map(Cached::pool_mut) else { return };
         pool.pool.note(group, event, NO_LIMIT);
         self.review(topic, group, common, limit);
-        self.close_if_empty(topic);
+        self.review_stored(topic);
     }
 
     /// Sets where the absent lanes of a class begin.
     pub(super) fn set_absent(&mut self, topic: TopicId, class: Class, from: Option<(u64, LaneId)>) {
-        let Some(pool) = self.pools.get_mut(&topic) else { return };
+        let Some(pool) = self.pools.get_mut(&topic).map(Cached::pool_mut) else { return };
         match from {
             Some(from) => pool.absent.insert(class, from),
             None => pool.absent.remove(&class),
         };
-        self.close_if_empty(topic);
+        self.review_stored(topic);
     }
 
     /// Passes on a change of a group's calls or pace.
     pub(super) fn follow(&mut self, group: Group, common: &Pool) {
         let Some(groups) = common.groups() else { return };
         for (_, topic) in self.followers.range((group, TopicId(0))..=(group, TopicId(u64::MAX))) {
-            if let Some(pool) = self.pools.get_mut(topic) {
+            if let Some(pool) = self.pools.get_mut(topic).map(Cached::pool_mut) {
                 pool.pool.note(group, groups.to_follow(group), NO_LIMIT);
                 // Only the common pool looks up a key's pace.
                 while pool.pool.take_new_key().is_some() {}
@@ -141,7 +188,17 @@ impl TopicPools {
 
     fn open(&mut self, topic: &Arc<Topic>) -> &mut TopicPool {
         let new = || Box::new(TopicPool { topic: Arc::clone(topic), pool: Pool::default(), absent: BTreeMap::new() });
-        self.pools.entry(topic.id).or_insert_with(new)
+        self.pools.entry(topic.id).or_insert_with(|| Cached { pool: new(), readiness: Cell::default() }).pool_mut()
+    }
+
+    fn review_stored(&mut self, topic: TopicId) {
+        let has_parked = |pool: &Pool| pool.groups().is_some_and(|groups| groups.parking().bytes() > 0);
+        if self.get(topic).is_some_and(|waiting| !waiting.absent.is_empty() || has_parked(&waiting.pool)) {
+            self.partly_stored.insert(topic);
+        } else {
+            self.partly_stored.remove(&topic);
+            self.close_if_empty(topic);
+        }
     }
 
     fn close_if_empty(&mut self, topic: TopicId) {
@@ -152,7 +209,7 @@ impl TopicPools {
 
     /// Makes a pool follow a group for as long as it has lanes of it.
     fn review(&mut self, topic: TopicId, group: Group, common: &mut Pool, limit: u32) {
-        let Some(pool) = self.pools.get_mut(&topic) else { return };
+        let Some(pool) = self.pools.get_mut(&topic).map(Cached::pool_mut) else { return };
         if pool.pool.groups().is_some_and(|groups| groups.has_lanes(group)) {
             if self.followers.insert((group, topic)) {
                 common.note(group, GroupEvent::FollowerAdded, limit);

@@ -202,7 +202,8 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     let keys = record.keys.cursor().into_iter().map(|from| Query::scan(*token, Index::Key, (0, from), KEY_PAGE, Purpose::Keys));
     let parked =
         index.groups().filter(|_| has_room).into_iter().flat_map(move |groups| parked_queries(*token, None, groups, sizes));
-    let mut pools = if has_room && !index.topics().is_empty() { pool_queries(*token, lanes, allowance) } else { Vec::new() };
+    let mut pools =
+        if has_room && index.topics().is_partly_stored() { pool_queries(*token, lanes, allowance) } else { Vec::new() };
     pools.retain(|query| !(is_failing && matches!(query.purpose, Purpose::Pool(_, class) if class.is_clean())));
     lookups.chain(pieces).chain(oldest).chain(ready).chain(parked).chain(classes).chain(pools).chain(leftovers).chain(keys)
 }

@@ -164,7 +164,9 @@ impl Record {
 
     /// Whether absent lanes may wait for nothing but their first call.
     pub fn has_absent_clean(&self, lanes: &Lanes) -> bool {
-        let in_pools = lanes.index().topics().served(lanes.roster()).flat_map(|waiting| waiting.absent.keys());
+        let topics = Some(lanes.index().topics()).filter(|topics| topics.is_partly_stored());
+        let in_pools =
+            topics.into_iter().flat_map(|topics| topics.served(lanes.roster())).flat_map(|waiting| waiting.absent.keys());
         self.absent.parts.keys().chain(in_pools).any(|class| class.is_clean())
     }
 
