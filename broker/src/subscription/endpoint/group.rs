@@ -130,12 +130,17 @@ impl EndpointGroup {
     /// Takes a source out of its ready queue. Returns false if a sender has its turn.
     pub fn withdraw(&self, source: &Arc<dyn Source>) -> bool {
         let Inner { routes, shared, .. } = &mut *self.inner.lock();
-        shared.ready.remove(source) || routes.endpoints().any(|endpoint| endpoint.scheduler().ready.remove(source))
+        if shared.ready.remove(source) {
+            return true;
+        }
+        shared.crew.outdate();
+        routes.endpoints().any(|endpoint| endpoint.scheduler().ready.remove(source))
     }
 
     /// Lets the workers share their partitions, if the ordering allows it or their tasks require it. The caller then has to reroute.
     pub(super) fn share(&self, is_allowed: bool) {
-        let mut inner = self.inner.lock();
+        let inner = &mut *self.inner.lock();
+        inner.shared.crew.set_workers(&inner.routes);
         inner.shared.is_mixed = inner.routes.have_different_tasks();
         let is_sharing = (is_allowed || inner.shared.is_mixed) && inner.routes.workers().count() > 1;
         for (endpoint, _) in inner.routes.workers() {
@@ -146,8 +151,8 @@ impl EndpointGroup {
 
     /// See [`SharedQueue::assign`].
     pub(super) fn assign(&self, changed: &Endpoint) -> Vec<Arc<Endpoint>> {
-        let Inner { routes, shared, .. } = &mut *self.inner.lock();
-        if changed.is_sharing() { shared.assign(routes, &self.shares, changed) } else { Vec::new() }
+        let shared = &mut self.inner.lock().shared;
+        if changed.is_sharing() { shared.assign(&self.shares, changed) } else { Vec::new() }
     }
 
     pub(super) fn is_sole(&self) -> bool {
@@ -287,6 +292,7 @@ impl EndpointGroup {
         let mut guard = self.inner.lock();
         let inner = &mut *guard;
         let route = inner.routes.snapshot();
+        inner.shared.crew.outdate();
         for endpoint in inner.routes.endpoints() {
             let has_moved = |partition| route(partition).is_none_or(|route| route.is_sharing() || !Arc::ptr_eq(route, endpoint));
             ready.extend(endpoint.scheduler().ready.take(has_moved));

@@ -20,6 +20,7 @@ mod caller;
 mod conclusion;
 mod connections;
 mod context;
+mod crew;
 mod dispatcher;
 mod flight;
 mod group;

@@ -7,7 +7,10 @@ use super::source::Source;
 
 /// Sources are in arrival order. Each is queued at most once, so the number of partitions bounds the length.
 #[derive(Clone, Debug, Default)]
-pub struct ReadyQueue(VecDeque<Arc<dyn Source>>);
+pub struct ReadyQueue(VecDeque<Entry>);
+
+/// A source with its partition, which every choice looks at.
+type Entry = (i16, Arc<dyn Source>);
 
 impl ReadyQueue {
     pub fn len(&self) -> usize {
@@ -23,29 +26,29 @@ impl ReadyQueue {
     }
 
     pub fn front(&self) -> Option<&Arc<dyn Source>> {
-        self.0.front()
+        self.0.front().map(|(_, source)| source)
     }
 
     pub fn push(&mut self, source: Arc<dyn Source>) {
-        self.0.push_back(source);
+        self.0.push_back((source.partition(), source));
     }
 
     pub fn pop(&mut self) -> Option<Arc<dyn Source>> {
-        self.0.pop_front()
+        self.0.pop_front().map(|(_, source)| source)
     }
 
     pub fn partitions(&self) -> impl Iterator<Item = i16> + Clone + '_ {
-        self.0.iter().map(|source| source.partition())
+        self.0.iter().map(|(partition, _)| *partition)
     }
 
     pub fn pop_partition(&mut self, partition: i16) -> Option<Arc<dyn Source>> {
         let index = self.partitions().position(|other| other == partition)?;
-        self.0.remove(index)
+        self.0.remove(index).map(|(_, source)| source)
     }
 
     /// Returns whether it was queued.
     pub fn remove(&mut self, source: &Arc<dyn Source>) -> bool {
-        let index = self.0.iter().position(|other| Arc::ptr_eq(other, source));
+        let index = self.0.iter().position(|(_, other)| Arc::ptr_eq(other, source));
         index.and_then(|index| self.0.remove(index)).is_some()
     }
 
@@ -63,7 +66,7 @@ impl ReadyQueue {
 
     /// Removes the sources of the matching partitions.
     pub fn take(&mut self, matches: impl Fn(i16) -> bool) -> Self {
-        let (taken, kept) = self.0.drain(..).partition(|source| matches(source.partition()));
+        let (taken, kept) = self.0.drain(..).partition(|(partition, _)| matches(*partition));
         self.0 = kept;
         Self(taken)
     }
@@ -71,9 +74,9 @@ impl ReadyQueue {
 
 impl IntoIterator for ReadyQueue {
     type Item = Arc<dyn Source>;
-    type IntoIter = std::collections::vec_deque::IntoIter<Self::Item>;
+    type IntoIter = std::iter::Map<std::collections::vec_deque::IntoIter<Entry>, fn(Entry) -> Self::Item>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.0.into_iter()
+        self.0.into_iter().map(|(_, source)| source)
     }
 }

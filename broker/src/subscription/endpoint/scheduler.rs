@@ -117,7 +117,7 @@ impl Scheduler {
 
     /// Its state as a substitute. A consumer that is full is no better than one that is failing.
     pub fn state_as_substitute(&self, now: Instant) -> State {
-        let (busy, slots) = self.load();
+        let (busy, slots) = self.load(now);
         let best = if self.flow.is_full(busy, slots) { State::Suspect } else { State::Healthy };
         self.state(now).max(best)
     }
@@ -134,13 +134,13 @@ impl Scheduler {
     }
 
     /// The sources that it is serving or has queued, and how many it can serve at a time.
-    pub fn load(&self) -> (u32, u32) {
-        (self.serving + self.ready.count(), if self.is_closed { 0 } else { self.allowed() })
+    pub fn load(&self, now: Instant) -> (u32, u32) {
+        (self.serving + self.ready.count(), if self.is_closed { 0 } else { self.allowed_at(now) })
     }
 
     /// Removes the ready sources for which it has no free slot.
-    pub fn take_surplus(&mut self) -> ReadyQueue {
-        self.ready.split_off(self.allowed().saturating_sub(self.serving))
+    pub fn take_surplus(&mut self, now: Instant) -> ReadyQueue {
+        self.ready.split_off(self.allowed_at(now).saturating_sub(self.serving))
     }
 
     /// Returns the ready sources.

@@ -9,13 +9,11 @@ use std::sync::Arc;
 use hqueue_delivery::Wanted;
 use tokio::time::Instant;
 
+use super::crew::{Crew, Member};
 use super::ready::ReadyQueue;
-use super::routes::{Routes, accepts, differ_in_tasks};
 use super::server::Endpoint;
 use super::shares::CallShares;
 use super::source::Source;
-use crate::subscription::health::State;
-use crate::subscription::transport::Takes;
 
 /// A planted fault for the simulation: only the first worker gets sources.
 #[cfg(test)]
@@ -31,16 +29,7 @@ pub struct SharedQueue {
     pub is_mixed: bool,
     /// The partitions that had work for only some workers when they were last queued.
     wanted: BTreeMap<i16, Wanted>,
-    /// Workers that are equally busy take turns, starting with this one.
-    next: usize,
-}
-
-struct Candidate<'a> {
-    endpoint: &'a Arc<Endpoint>,
-    takes: &'a Takes,
-    state: State,
-    busy: u32,
-    slots: u32,
+    pub crew: Crew,
 }
 
 impl SharedQueue {
@@ -56,39 +45,43 @@ impl SharedQueue {
 
     /// Passes sources to the least busy workers that have free slots. Returns those workers, which the caller has to dispatch.
     /// `changed` is the worker whose slots may have changed.
-    pub fn assign(&mut self, routes: &Routes, shares: &CallShares, changed: &Endpoint) -> Vec<Arc<Endpoint>> {
-        self.ready.prepend(changed.scheduler().take_surplus());
-        let mut workers = if self.ready.is_empty() { Vec::new() } else { candidates(routes) };
-        let slots = workers.iter().map(|worker| worker.slots).sum::<u32>().div_ceil(self.ready.count().max(1));
+    pub fn assign(&mut self, shares: &CallShares, changed: &Endpoint) -> Vec<Arc<Endpoint>> {
+        let now = Instant::now();
+        self.ready.prepend(changed.scheduler().take_surplus(now));
+        self.crew.refresh(changed, now);
+        let sources = self.ready.count();
         let mut assigned = Vec::new();
-        while workers.iter().any(|worker| worker.busy < worker.slots)
-            && let Some(index) = self.choose_worker(&workers)
-        {
-            let free_slots = self.free_slots_beside(&workers, index);
-            let Some(worker) = workers.get_mut(index) else { break };
+        while !self.ready.is_empty() && self.crew.has_free_slot() {
+            let Some(index) = self.ready.partitions().find_map(|partition| self.crew.choose(partition, self.wanted(partition)))
+            else {
+                break;
+            };
+            if !self.crew.take_slot(index, now) {
+                continue;
+            }
+            let Some(worker) = self.crew.get(index) else { break };
             let mut scheduler = worker.endpoint.scheduler();
-            let partition = self.choose_partition(worker, shares, scheduler.shared.last_partition);
+            let partition = self.choose_partition(worker, shares, scheduler.shared.last_partition, now);
             let Some(source) = partition.and_then(|partition| self.ready.pop_partition(partition)) else { break };
-            self.next = index + 1;
-            worker.busy += 1;
             scheduler.shared.last_partition = source.partition();
             scheduler.ready.push(source);
-            scheduler.shared.slots = slots;
-            scheduler.shared.free_slots = free_slots;
-            assigned.push(Arc::clone(worker.endpoint));
+            scheduler.shared.slots = self.crew.slots().div_ceil(sources);
+            scheduler.shared.free_slots = self.crew.free_slots_beside(worker);
+            assigned.push(Arc::clone(&worker.endpoint));
         }
         changed.scheduler().shared.waiting = self.ready.count();
         assigned
     }
 
-    fn suits(&self, worker: &Candidate<'_>, partition: i16) -> bool {
-        accepts(worker.takes, partition) && self.wanted.get(&partition).is_none_or(|wanted| worker.endpoint.is_among(wanted))
+    fn wanted(&self, partition: i16) -> &Wanted {
+        self.wanted.get(&partition).unwrap_or(&Wanted::Any)
     }
 
     /// The partition that comes next for a worker. `last` is the one that it had before.
-    fn choose_partition(&self, worker: &Candidate<'_>, shares: &CallShares, last: i16) -> Option<i16> {
-        let mut suitable = self.ready.partitions().filter(|partition| self.suits(worker, *partition));
-        if let picked @ Some(_) = shares.pick(suitable.clone(), worker.endpoint.tasks().map(Arc::as_ref), Instant::now()) {
+    fn choose_partition(&self, worker: &Member, shares: &CallShares, last: i16, now: Instant) -> Option<i16> {
+        let mut suitable =
+            self.ready.partitions().filter(|partition| self.crew.suits(worker, *partition, self.wanted(*partition)));
+        if let picked @ Some(_) = shares.pick(suitable.clone(), worker.endpoint.tasks().map(Arc::as_ref), now) {
             picked
         } else if self.is_mixed {
             // A partition that other workers keep taking from is always at the back of the queue.
@@ -97,43 +90,4 @@ impl SharedQueue {
             suitable.next()
         }
     }
-
-    /// The healthiest worker with a free slot for some ready partition. One that is down is chosen only if all are.
-    fn choose_worker(&self, workers: &[Candidate<'_>]) -> Option<usize> {
-        self.ready.partitions().find_map(|partition| {
-            let suitable = workers.iter().enumerate().filter(|(_, worker)| self.suits(worker, partition));
-            let best = suitable.clone().map(|(_, worker)| worker.state).min()?;
-            let free = suitable.filter(|(_, worker)| worker.busy < worker.slots && worker.state <= best.max(State::Suspect));
-            let (index, _) =
-                free.min_by_key(|(index, worker)| (worker.state.max(State::Probing), worker.busy, *index < self.next))?;
-            Some(index)
-        })
-    }
-
-    /// The free slots of the other workers that could take the same calls as this one.
-    fn free_slots_beside(&self, workers: &[Candidate<'_>], index: usize) -> u32 {
-        let Some(own) = workers.get(index) else { return 0 };
-        let is_alike = |other: &Candidate<'_>| {
-            other.state <= State::Suspect
-                && other.takes == own.takes
-                && !(self.is_mixed && differ_in_tasks(own.endpoint, other.endpoint))
-        };
-        let others = workers.iter().enumerate().filter(|(at, other)| *at != index && other.busy < other.slots && is_alike(other));
-        others.map(|(_, other)| other.slots - other.busy).sum()
-    }
-}
-
-fn candidates(routes: &Routes) -> Vec<Candidate<'_>> {
-    let now = Instant::now();
-    let mut workers = Vec::new();
-    for (endpoint, takes) in routes.workers() {
-        let scheduler = endpoint.scheduler();
-        let (busy, slots) = scheduler.load();
-        workers.push(Candidate { endpoint, takes, state: scheduler.state(now), busy, slots });
-    }
-    #[cfg(test)]
-    if IGNORES_WORKERS.get().is_some() {
-        workers.truncate(1);
-    }
-    workers
 }
