@@ -2,10 +2,10 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
-import com.etao.hadoop.hbase.queue.PutResult;
 import com.etao.hadoop.hbase.queue.TaskPolicy;
 import com.etao.hadoop.hbase.queue.tasks.EnqueueManyException;
 import com.etao.hadoop.hbase.queue.tasks.HungJobException;
+import com.etao.hadoop.hbase.queue.tasks.Job;
 import com.etao.hadoop.hbase.queue.tasks.JobOptions;
 import com.etao.hadoop.hbase.queue.tasks.JsonCodec;
 import com.etao.hadoop.hbase.queue.tasks.Task;
@@ -26,6 +26,8 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 
 /** The command {@code tasks}. A task's argument is its script, which is empty if the job has none. */
 final class TasksCommand {
@@ -42,19 +44,22 @@ final class TasksCommand {
     if (System.getenv("RETRY_MS") != null) {
       builder.retryFor(millis(System.getenv("RETRY_MS")));
     }
+    if (System.getenv("DEDUP_MS") != null) {
+      builder.dedupWindow(millis(System.getenv("DEDUP_MS")));
+    }
     tasks = builder.build();
     worker = tasks.worker();
   }
 
   static void run(String[] args) throws IOException, InterruptedException {
     System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "warn");
-    TasksCommand command = new TasksCommand(args[1]);
     try {
+      TasksCommand command = new TasksCommand(args[1]);
       Arrays.stream(args).skip(2).forEach(command::declare);
+      command.interpret();
     } catch (IllegalArgumentException error) {
       exit(error);
     }
-    command.interpret();
   }
 
   private void declare(String declaration) {
@@ -119,6 +124,8 @@ final class TasksCommand {
       case "enqueue-id": return enqueueForId(Arrays.copyOfRange(words, 1, words.length));
       case "status": return Adapter.describe(tasks.status(words[1]));
       case "together": enqueueTogether(Files.readAllLines(Paths.get(words[1]))); break;
+      case "in-order": enqueueInOrder(Files.readAllLines(Paths.get(words[1]))); break;
+      case "record": tasks.record(); break;
       case "many": return enqueueMany(Files.readAllLines(Paths.get(words[1])));
       case "cancel": return tasks.cancel(words[1], words.length > 2 ? words[2] : null);
       case "work":
@@ -138,8 +145,7 @@ final class TasksCommand {
   }
 
   private String enqueue(String[] job) throws HQueueException {
-    PutResult receipt = byName.get(job[0]).enqueue(job[1], jobOptions(job)).getReceipt();
-    return receipt != null && receipt.isDuplicate() ? "duplicate" : "";
+    return byName.get(job[0]).enqueue(job[1], jobOptions(job)).isDuplicate() ? "duplicate" : "";
   }
 
   private String enqueueForId(String[] job) throws HQueueException {
@@ -150,13 +156,7 @@ final class TasksCommand {
     List<Thread> callers = new ArrayList<>();
     for (String line : lines) {
       int index = callers.size();
-      callers.add(new Thread(() -> {
-        try {
-          enqueue(line.split(" "));
-        } catch (HQueueException | IllegalArgumentException error) {
-          Adapter.print("failed", index, outcome(error));
-        }
-      }));
+      callers.add(new Thread(() -> enqueueOrReport(index, line)));
     }
     callers.forEach(Thread::start);
     for (Thread caller : callers) {
@@ -164,8 +164,25 @@ final class TasksCommand {
     }
   }
 
+  private void enqueueInOrder(List<String> lines) {
+    for (int index = 0; index < lines.size(); index++) {
+      enqueueOrReport(index, lines.get(index));
+    }
+  }
+
+  private void enqueueOrReport(int index, String line) {
+    try {
+      enqueue(line.split(" "));
+    } catch (HQueueException | IllegalArgumentException error) {
+      Adapter.print("failed", index, outcome(error));
+    }
+  }
+
   private long enqueueMany(List<String> lines) throws EnqueueManyException {
-    return tasks.enqueueMany(lines.stream().map(line -> line.split(" ")).map(job -> byName.get(job[0]).job(job[1], jobOptions(job)))::iterator);
+    Stream<Job> jobs = lines.stream().map(line -> line.split(" ")).map(job -> byName.get(job[0]).job(job[1], jobOptions(job)));
+    // Only the jobs of a collection share a statement.
+    boolean hasTransaction = lines.stream().anyMatch(line -> line.contains(" transaction="));
+    return tasks.enqueueMany(hasTransaction ? jobs.collect(Collectors.toList()) : jobs::iterator);
   }
 
   private void work() {
@@ -186,7 +203,7 @@ final class TasksCommand {
         case "every": job.setEvery(millis(option[1])); break;
         case "if-pending": job.setIfPending(IfPending.KEEP); break;
         case "idempotency": job.setIdempotencyKey(option[1]); break;
-        case "transaction": job.setTransaction(FakeTransaction.open()); break;
+        case "transaction": job.setTransaction(option[1].equals("autocommit") ? FakeTransaction.AUTO_COMMIT : FakeTransaction.OPEN); break;
         case "header": job.setHeader(option[1], option[2]); break;
         default: throw new IllegalArgumentException("unknown option " + option[0]);
       }

@@ -31,6 +31,10 @@ final class Batch<T> {
   long sequence;
   /** Once this is set, the partition and the content must not change. */
   boolean mayBeStored;
+  /** Whether an attempt with exactly this content may have been stored. */
+  boolean wasUnanswered;
+  /** If this is the first message of a batch that may be stored, its other messages. They follow in the lane, with the same number. */
+  Batch<T> rest;
   /** How many attempts have timed out. */
   int silences;
   /** The outcome of the last attempt is its error, or else its result. */
@@ -81,6 +85,14 @@ final class Batch<T> {
       slice.add(messages.get(index), weight(messages.get(index)), entries.get(index));
     }
     return slice;
+  }
+
+  /** Like {@link #slice}, for a batch that may be stored. A broker refuses the part if it has stored the number with another count. */
+  Batch<T> partUnderSameNumber(int from, int to) {
+    Batch<T> part = slice(partition, from, to);
+    part.sequence = sequence;
+    part.mayBeStored = true;
+    return part;
   }
 
   /** The numbered TPublishRequest, which stays valid if the batch is settled while it is being sent. */

@@ -94,6 +94,23 @@ final class Brokers implements AutoCloseable {
     return repeatAfterSilence(true, exchange);
   }
 
+  /** Like {@link #lookUp}, but the lookup also serves as the ping of an idle connection, which saves a round trip. */
+  <T> T lookUpAfterPause(Exchange<T> exchange) throws HQueueException {
+    Connection pooled = pollIdle();
+    if (pooled != null) {
+      try {
+        return pooled.withPatience((int) Connection.IDLE_MS, exchange);
+      } catch (HQueueException error) {
+        if (pooled.isClosed()) {
+          closeIdle();
+        }
+      } finally {
+        release(pooled);
+      }
+    }
+    return lookUp(exchange);
+  }
+
   /** Like {@link #call}, for a put with an idempotency key. It replaces a silent connection. */
   <T> T callIdempotent(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
     return repeatAfterSilence(false, connection -> connection.call(method, arguments, result));

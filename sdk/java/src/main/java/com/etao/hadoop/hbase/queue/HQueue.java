@@ -188,18 +188,24 @@ public final class HQueue implements Queue {
 
   @Override
   public boolean createIfMissing(int partitions, Duration ttl) throws HQueueException {
-    return createIfMissing(partitions, ttl, "");
+    return createIfMissing(partitions, ttl, null, "");
   }
 
-  boolean createIfMissing(int partitions, Duration ttl, String purpose) throws HQueueException {
+  /** A null {@code dedupWindow} is the broker's default. */
+  boolean createIfMissing(int partitions, Duration ttl, Duration dedupWindow, String purpose) throws HQueueException {
+    Encoder.Fields spec = out -> {
+      out.string(FieldIds.QUEUE_SPEC_NAME, name)
+          .i32(FieldIds.QUEUE_SPEC_PARTITIONS, partitions)
+          .i64(FieldIds.QUEUE_SPEC_TTL_SECONDS, ttl.getSeconds())
+          .mapByName(FieldIds.QUEUE_SPEC_CONFIGURATION, Collections.emptyMap())
+          .string(FieldIds.QUEUE_SPEC_PURPOSE, purpose);
+      if (dedupWindow != null) {
+        out.i64(FieldIds.QUEUE_SPEC_DEDUP_WINDOW_MS, dedupWindow.toMillis());
+      }
+    };
     // Asking first needs no admin grant.
     return !succeeds("describeQueue", out -> out.string(FieldIds.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name), Code.NOT_FOUND)
-        && succeeds("createQueue", out -> out.struct(FieldIds.CREATE_QUEUE_ARGS_SPEC,
-            spec -> spec.string(FieldIds.QUEUE_SPEC_NAME, name)
-                .i32(FieldIds.QUEUE_SPEC_PARTITIONS, partitions)
-                .i64(FieldIds.QUEUE_SPEC_TTL_SECONDS, ttl.getSeconds())
-                .mapByName(FieldIds.QUEUE_SPEC_CONFIGURATION, Collections.emptyMap())
-                .string(FieldIds.QUEUE_SPEC_PURPOSE, purpose)), Code.EXISTS);
+        && succeeds("createQueue", out -> out.struct(FieldIds.CREATE_QUEUE_ARGS_SPEC, spec), Code.EXISTS);
   }
 
   /** Returns false if the call fails with the expected code. */

@@ -1,14 +1,23 @@
 package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 
 /** Adds to the publisher what a job has beyond a message: it expires alone, can be withdrawn or moved, and creates its queue. Thread-safe. */
 final class JobPublisher extends Publisher<JobPut> {
   /** Each change of partition sends one job alone, and a longer stay would spread the jobs less evenly. */
   private static final int BATCHES_PER_STAY = 8;
+  /** Another job's frozen owner can silence the call that a job waits behind, and then its own. It must still have time for a repeat. */
+  private static final long SHARING_MS = 3L * Silence.FIRST_PATIENCE_MS;
+  /** How long it takes to notice that a broker has been upgraded. */
+  private static final long RECHECK_MS = 60_000;
 
   private final JobSender sender;
+  /** Carries the first tries of concurrent named enqueues. */
+  private final Owner sharedByNames = new Owner("");
+  private long lacksNamedManyUntilMs;
   private int stays;
 
   JobPublisher(JobSender sender, Routes routes) {
@@ -16,11 +25,11 @@ final class JobPublisher extends Publisher<JobPut> {
     this.sender = sender;
   }
 
-  /** The jobs without a number keep their order among themselves, but not with the others. */
+  /** Numbered jobs, named jobs and the others go in separate calls, so the order of a key holds only within each kind. */
   void submit(List<JobPut> puts) {
     guarded(() -> {
       int count = routes.count();
-      Lane singles = null;
+      Map<String, Lane> byMethod = new HashMap<>();
       short any = PutOptions.ANY_PARTITION;
       for (JobPut put : puts) {
         if (put.isNumbered()) {
@@ -30,10 +39,19 @@ final class JobPublisher extends Publisher<JobPut> {
         any = put.key == null && any == PutOptions.ANY_PARTITION ? routes.pick() : any;
         Batch<JobPut> batch = new Batch<>(put.key == null ? any : PutOptions.ANY_PARTITION, put.deadlineMs, 0);
         batch.add(put.message, put.bytes, put);
-        singles = singles == null ? dedicatedLane() : singles;
-        append(singles, batch);
+        append(byMethod.computeIfAbsent(put.options.method(), absent -> laneFor(put)), batch);
       }
     });
+  }
+
+  /** A lane for the requests of one enqueue that have no number. A configured broker forwards them. */
+  private Lane laneFor(JobPut put) {
+    long nowMs = Threads.nowMs();
+    boolean shares = put.submitter != null && put.options.naming != null && nowMs >= lacksNamedManyUntilMs
+        && Math.min(put.repeatForMs(), put.deadlineMs - nowMs) > SHARING_MS;
+    Lane lane = new Lane();
+    lane.dedicated = shares ? sharedByNames : new Owner("");
+    return lane;
   }
 
   private void place(JobPut put, short partition) {
@@ -53,10 +71,19 @@ final class JobPublisher extends Publisher<JobPut> {
   @Override
   Encoder.Fields prepare(Batch<JobPut> batch) {
     long nowMs = Threads.nowMs();
-    batch.removeIf(put -> !put.beginTry(nowMs) && !batch.mayBeStored);
+    batch.removeIf(put -> !put.beginTry(nowMs, batch.mayBeStored) && !batch.mayBeStored);
     JobPut first = firstUnsettled(batch);
     if (first == null) {
+      if (batch.rest != null && batch.wasUnanswered) {
+        // A broker could take them for a repeat of this job, whose number they have.
+        JobSender.fail(batch.rest.entries, batch.error);
+      }
       return null;
+    }
+    if (first.awaitsOwnCall) {
+      first.awaitsOwnCall = false;
+      first.deadlineMs = nowMs + sender.retryForMs;
+      batch.deadlineMs = first.deadlineMs;
     }
     return first.isNumbered() ? super.prepare(batch) : first.request(batch.partition);
   }
@@ -106,8 +133,14 @@ final class JobPublisher extends Publisher<JobPut> {
       PutOptions options = batches.get(0).entries.get(0).options;
       if (batches.size() == 1) {
         return connection.call(options.method(), options.arguments(queue.name, requests.get(0)), batches.get(0)::readResult);
+      } else if (options.naming == null) {
+        return super.make(connection);
       }
-      return super.make(connection);
+      return connection.call("publishNamedMany",
+          out -> out.string(FieldIds.PUBLISH_NAMED_MANY_ARGS_QUEUE_NAME, queue.name)
+              .structs(FieldIds.PUBLISH_NAMED_MANY_ARGS_REQUESTS, requests, request -> request)
+              .structs(FieldIds.PUBLISH_NAMED_MANY_ARGS_NAMINGS, batches, batch -> batch.entries.get(0).options.naming::write),
+          this::readOutcomes);
     }
 
     /** Wakes the callers of stored jobs outside the lock, so that their next jobs can join the next batch. Creates a missing queue. */
@@ -134,6 +167,10 @@ final class JobPublisher extends Publisher<JobPut> {
 
   @Override
   boolean recover(Lane lane, Batch<JobPut> batch) {
+    if (batch.failedWith(Code.UNSUPPORTED) && batch.entries.get(0).options.naming != null) {
+      lacksNamedManyUntilMs = Threads.nowMs() + RECHECK_MS;
+      batch.entries.get(0).awaitsOwnCall = true;
+    }
     // The queue may have been created again, with fewer partitions.
     boolean isRefused = batch.failedWith(Code.NOT_FOUND) || (batch.failedWith(Code.INVALID) && batch.partition != PutOptions.ANY_PARTITION);
     boolean isFirstRefusal = false;
@@ -147,6 +184,7 @@ final class JobPublisher extends Publisher<JobPut> {
 
   @Override
   void resume(Lane lane) {
+    lane.dedicated = lane.dedicated == sharedByNames ? new Owner("") : lane.dedicated;
     placeAgain(lane);
     super.resume(lane);
   }

@@ -38,6 +38,8 @@ public final class JobPut {
   JobPublisher publisher;
   short partition;
   boolean wasRefused;
+  /** The broker takes named jobs only one by one, so the retry time starts again with this job's turn. */
+  boolean awaitsOwnCall;
 
   // The monitor guards these.
   private boolean isInFlight;
@@ -120,7 +122,7 @@ public final class JobPut {
   }
 
   /** For how long a broker would recognize the repeat of a try that starts now. */
-  private long repeatForMs() {
+  long repeatForMs() {
     if (options.naming == null) {
       return isNumbered() ? REPEAT_NUMBERED_MS : DEDUP_WINDOW_MS - CALL_MS;
     } else if (options.naming.isSchedule()) {
@@ -138,8 +140,9 @@ public final class JobPut {
   }
 
   /** Returns false if the put must not be sent any more. */
-  synchronized boolean beginTry(long nowMs) {
-    if (uncertain == null) {
+  synchronized boolean beginTry(long nowMs, boolean mayBeStored) {
+    if (!mayBeStored) {
+      uncertain = null;
       repeatUntilMs = nowMs + repeatForMs();
     } else if (nowMs >= repeatUntilMs) {
       fail(uncertain);
@@ -166,7 +169,7 @@ public final class JobPut {
     }
   }
 
-  /** The put's own tries decide whether it may be stored. If one may have stored it, the failure has that try's code. */
+  /** The put's own tries decide whether it may be stored. If one may have stored it, the failure has that try's code, unless it is too large. */
   synchronized void fail(HQueueException error) {
     if (isSettled()) {
       return;
@@ -174,7 +177,7 @@ public final class JobPut {
     if (uncertain == null) {
       failure = isInFlight ? error.afterUncertainAttempt() : error.withoutEffect();
     } else {
-      failure = uncertain.followedBy(error);
+      failure = error.getCode() == Code.TOO_LARGE ? error.afterUncertainAttempt() : uncertain.followedBy(error);
     }
     notifyAll();
   }

@@ -16,9 +16,10 @@ public final class JobSender {
   static final int LEAST_PATIENCE_MS = 1000;
 
   final HQueue queue;
+  final int retryForMs;
   private final int partitions;
   private final Duration ttl;
-  private final int retryForMs;
+  private final Duration dedupWindow;
   private final Routes routes;
   private final JobPublisher publisher;
 
@@ -29,9 +30,15 @@ public final class JobSender {
 
   /** {@code partitions} and {@code ttl} apply if the queue has to be created. */
   public JobSender(HQueueClient client, String name, int partitions, Duration ttl, Duration retryFor) {
+    this(client, name, partitions, ttl, retryFor, null);
+  }
+
+  /** {@code dedupWindow} applies if the queue has to be created. Null is the broker's default. */
+  public JobSender(HQueueClient client, String name, int partitions, Duration ttl, Duration retryFor, Duration dedupWindow) {
     queue = new HQueue(client, name, false, 0);
     this.partitions = partitions;
     this.ttl = ttl;
+    this.dedupWindow = dedupWindow;
     retryForMs = Threads.millis(retryFor);
     routes = new Routes(queue);
     publisher = new JobPublisher(this, routes);
@@ -142,6 +149,11 @@ public final class JobSender {
     return error.isRetryable() && error.getCode() != Code.NO_SPACE;
   }
 
+  /** The error with which a recording refuses a job, as a broker would. */
+  public static HQueueException invalid(String fault) {
+    return new HQueueException(Code.INVALID, fault);
+  }
+
   /** Wraps an error of the application's database. */
   public static HQueueException databaseError(Code code, Exception cause, boolean mayBeStored) {
     HQueueException error = new HQueueException(code, "cannot put the job into the outbox: " + cause.getMessage(), cause);
@@ -166,7 +178,7 @@ public final class JobSender {
   public void createQueue(HQueueException missing, int patienceMs) throws HQueueException {
     try {
       // The broker reports a queue with this mark while it has no subscriber.
-      open(patienceMs).createIfMissing(partitions, ttl, "jobs");
+      open(patienceMs).createIfMissing(partitions, ttl, dedupWindow, "jobs");
     } catch (HQueueException error) {
       if (error.getCode() != Code.FORBIDDEN) {
         throw error.withoutEffect();

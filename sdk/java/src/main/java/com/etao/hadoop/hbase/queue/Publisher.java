@@ -31,15 +31,15 @@ abstract class Publisher<T> {
     final Deque<Batch<T>> batches = new ArrayDeque<>();
     /** The batches in flight, which are the first ones. */
     final List<Batch<T>> sent = new ArrayList<>();
-    /** Null for the lane of a partition, which sends one numbered batch at a time. Any other lane fills calls of its own. */
-    private Owner dedicated;
+    /** Null for the lane of a partition, which sends one numbered batch at a time. Any other lane sends as many as fit. */
+    Owner dedicated;
     private int failures;
     /** Even a single message found no space, so splitting batches would only multiply the calls. */
     private boolean isFull;
   }
 
   /** The calls to one broker. Owners are kept apart so that one that hangs does not stall the others. */
-  private final class Owner {
+  final class Owner {
     final String address;
     final Deque<Lane> ready = new ArrayDeque<>();
     int calls;
@@ -181,13 +181,6 @@ abstract class Publisher<T> {
     return lanes.computeIfAbsent(partition, absent -> new Lane());
   }
 
-  /** A new lane for requests without a number, which a configured broker forwards. */
-  final Lane dedicatedLane() {
-    Lane lane = new Lane();
-    lane.dedicated = new Owner("");
-    return lane;
-  }
-
   final void append(Lane lane, Batch<T> batch) {
     lane.batches.add(batch);
     if (busy.add(lane)) {
@@ -236,6 +229,7 @@ abstract class Publisher<T> {
   /** Settles the batches that a lane had in flight, or arranges another attempt if one can help. */
   private void advance(Lane lane, boolean lacksMethod) {
     boolean isStored = true;
+    boolean hasFailed = false;
     long leftMs = 0;
     for (Batch<T> batch : lane.sent) {
       HQueueException error = batch.error;
@@ -244,15 +238,18 @@ abstract class Publisher<T> {
         continue;
       }
       isStored = false;
-      batch.mayBeStored |= error.mayHaveTakenEffect();
+      batch.wasUnanswered |= error.mayHaveTakenEffect();
+      batch.mayBeStored |= batch.wasUnanswered;
       batch.silences += error.isTimeout() ? 1 : 0;
       if (recover(lane, batch) || lacksMethod || split(lane, batch)) {
         continue;
       }
-      if (isOutage(error) && batch.deadlineMs > Threads.nowMs()) {
+      // A refusal fails the later requests of its key. If they were retried, a full queue would refuse one of them after each pause.
+      if (isOutage(error) && batch.deadlineMs > Threads.nowMs() && (!hasFailed || batch.mayBeStored)) {
         LOG.debug("retrying a put to {} partition {}: {}", queue.name, batch.partition, error.getMessage());
         leftMs = batch.deadlineMs - Threads.nowMs();
       } else {
+        hasFailed = true;
         settle(lane, batch, error);
       }
     }
@@ -268,6 +265,15 @@ abstract class Publisher<T> {
 
   /** Only the broker knows its limits. Splitting a batch that exceeds them saves the messages that fit. */
   private boolean split(Lane lane, Batch<T> batch) {
+    if (batch.failedWith(Code.TOO_LARGE) && batch.mayBeStored && batch.size() > 1) {
+      // An earlier attempt may have reached a broker with a higher limit. The outcome of the first message alone will tell.
+      Batch<T> first = batch.partUnderSameNumber(0, 1);
+      first.rest = batch.partUnderSameNumber(1, batch.size());
+      remove(lane, batch);
+      lane.batches.push(first.rest);
+      lane.batches.push(first);
+      return true;
+    }
     return (batch.failedWith(Code.TOO_LARGE) || (batch.failedWith(Code.NO_SPACE) && !lane.isFull)) && halve(lane, batch);
   }
 
@@ -287,6 +293,13 @@ abstract class Publisher<T> {
     lane.failures = 0;
     lane.isFull = error != null && error.getCode() == Code.NO_SPACE && lane.batches.size() > 1;
     end(lane, batch, error);
+    if (batch.rest != null && error == null) {
+      // The whole batch was not stored, and no longer can be.
+      batch.rest.sequence = 0;
+      batch.rest.mayBeStored = false;
+    } else if (batch.rest != null && (batch.wasUnanswered || !batch.failedWith(Code.TOO_LARGE))) {
+      end(lane, batch.rest, error);
+    }
     while (error != null && !lane.batches.isEmpty() && failsAfter(lane.batches.getFirst(), error) && !lane.sent.contains(lane.batches.getFirst())) {
       end(lane, lane.batches.getFirst(), new HQueueException(Code.UNREACHABLE, "not sent, because an earlier batch failed: " + error.getMessage(), error));
     }

@@ -89,7 +89,7 @@ final class Routes implements AutoCloseable {
       long deadlineMs = Threads.nowMs() + RECOUNT_TIMEOUT_MS;
       executor.execute(() -> {
         try {
-          locate();
+          queue.brokers.lookUpAfterPause(this::locateOn);
         } catch (HQueueException error) {
           // If this took longer than the wait, batches may have been stored since.
           if (Threads.nowMs() < deadlineMs) {

@@ -171,6 +171,21 @@ class TaskEnqueueTest {
   }
 
   @Test
+  void jobsWithoutAKeyLeaveASlowPartition() throws Exception {
+    client.queue(name).createIfMissing(2, Duration.ofHours(1));
+    // Without retries, the first call waits for its reply until it is released.
+    Task<Mail> once = TaskFixtures.builder(name).client(client).retryFor(Duration.ZERO).build().define("mail", Mail.class);
+    proxy.holds = "publish";
+    FutureTask<Job> slow = TaskFixtures.inBackground(() -> once.enqueue(Mail.to("slow")));
+    await(() -> proxy.heldRequests() == 1);
+    FutureTask<Job> moved = TaskFixtures.inBackground(() -> once.enqueue(Mail.to("moved")));
+    await(() -> proxy.heldRequests() == 2);
+    proxy.release();
+    assertNotEquals(slow.get().getReceipt().getPartition(), moved.get().getReceipt().getPartition());
+    assertEquals(2, stored().size());
+  }
+
+  @Test
   void aBrokerWithoutPublishManyGetsOneRequestAtATime() throws Exception {
     proxy.hidden = Set.of(PublishCall.METHOD);
     List<Job> jobs = List.of(mail.job(Mail.to("a")), mail.job(Mail.to("b"), new JobOptions().setDelay(Duration.ofHours(1))));

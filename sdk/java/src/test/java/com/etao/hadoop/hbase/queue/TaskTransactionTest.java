@@ -9,12 +9,15 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.TaskFixtures.Mail;
+import com.etao.hadoop.hbase.queue.tasks.EnqueueManyException;
 import com.etao.hadoop.hbase.queue.tasks.Job;
 import com.etao.hadoop.hbase.queue.tasks.JobOptions;
 import com.etao.hadoop.hbase.queue.tasks.Task;
+import com.etao.hadoop.hbase.queue.tasks.Tasks;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
 import java.sql.Connection;
 import java.sql.ResultSet;
@@ -23,7 +26,10 @@ import java.sql.Statement;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
+import org.postgresql.PGConnection;
 
 class TaskTransactionTest {
   private static final String AWKWARD = "o'Zo\u00eb \"\\\n";
@@ -39,7 +45,8 @@ class TaskTransactionTest {
       // Any call to the broker would fail.
       HQueueClient closed = HQueueClient.builder().connect(broker.getAddress()).buildClient();
       closed.close();
-      Task<Mail> mail = TaskFixtures.builder("jobs").client(closed).build().define("mail", Mail.class);
+      Tasks tasks = TaskFixtures.builder("jobs").client(closed).build();
+      Task<Mail> mail = tasks.define("mail", Mail.class);
       HQueueException noOutbox = failure(Code.FAILED, () -> mail.enqueue(Mail.to("early"), in(connection)));
       assertInstanceOf(SQLException.class, noOutbox.getCause());
       assertFalse(noOutbox.mayHaveTakenEffect());
@@ -64,7 +71,30 @@ class TaskTransactionTest {
       assertEquals(List.of(keyless.getKey(), AWKWARD, AWKWARD),
           List.of(text(stored.get(0).getKey()), text(stored.get(1).getKey()), text(stored.get(1).getHeaders().get("h"))));
       assertNull(keyless.getReceipt());
+      checkBulkStatements(tasks, mail, connection);
     }
+  }
+
+  private static void checkBulkStatements(Tasks tasks, Task<Mail> mail, Connection connection) throws Exception {
+    // The driver now reads only the first rows of a result.
+    connection.unwrap(PGConnection.class).setDefaultFetchSize(2);
+    JobOptions now = in(connection).setKey("bulk").setHeader("h", AWKWARD);
+    JobOptions later = in(connection).setKey("bulk").setDeliverAt(Instant.now().plus(Duration.ofDays(1)));
+    List<Job> jobs = IntStream.range(0, 1200).mapToObj(n -> mail.job(Mail.to(AWKWARD + n), n % 2 == 0 ? now : later)).collect(Collectors.toList());
+    assertEquals(jobs.size(), tasks.enqueueMany(jobs));
+    try (Statement sql = connection.createStatement()) {
+      ResultSet rows = sql.executeQuery("SELECT string_agg(convert_from(value, 'UTF8'), ' ' ORDER BY id), count(deliver_at)"
+          + " FROM hqueue_outbox.messages WHERE key = 'bulk'");
+      rows.next();
+      assertEquals(jobs.stream().map(job -> job.getMessage().getText()).collect(Collectors.joining(" ")), rows.getString(1));
+      assertEquals(jobs.size() / 2, rows.getInt(2));
+    }
+    connection.rollback();
+    connection.setReadOnly(true);
+    EnqueueManyException refused = assertThrows(EnqueueManyException.class, () -> tasks.enqueueMany(jobs.subList(0, 3)));
+    assertEquals(3, refused.getTaken());
+    assertEquals(3, refused.getFailures().size());
+    assertInstanceOf(SQLException.class, refused.getFailures().get(2).getError().getCause());
   }
 
   private static JobOptions in(Connection connection) {

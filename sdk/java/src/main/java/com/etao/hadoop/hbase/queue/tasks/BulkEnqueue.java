@@ -4,10 +4,15 @@ import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.JobPut;
 import com.etao.hadoop.hbase.queue.JobSender;
 import com.etao.hadoop.hbase.queue.tasks.EnqueueManyException.Failure;
+import java.sql.Connection;
 import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collection;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 
 /** One call of {@link Tasks#enqueueMany}. It reads the next chunk of jobs while the previous one is in flight. */
 final class BulkEnqueue {
@@ -15,24 +20,32 @@ final class BulkEnqueue {
   private static final int CHUNK_JOBS = 1000;
   private static final long CHUNK_BYTES = 1 << 20;
 
+  private enum Kind { NUMBERED, IDEMPOTENT, NAMED }
+
   private static final class Chunk {
     final List<Job> jobs = new ArrayList<>();
     final List<JobPut> puts = new ArrayList<>();
-    /** A broker keeps no order between the numbered and the idempotent puts of a call, so a key must not have both. */
-    final Map<String, Boolean> isNumberedByKey = new HashMap<>();
+    /** Jobs of different kinds can overtake each other, so the undelayed jobs of a key must have the same. */
+    final Map<String, Kind> kindByKey = new HashMap<>();
+    /** A key and a name occur once, so that the repeat of a job cannot undo a later one. */
+    final Set<List<String>> names = new HashSet<>();
+    Connection transaction;
     long bytes;
 
-    boolean accepts(Job job, JobPut put) {
-      return put.isDelayed() || isNumberedByKey.getOrDefault(job.options.key, put.isNumbered()) == put.isNumbered();
-    }
-
-    void add(Job job, JobPut put) {
+    /** Returns false if the job belongs in the next chunk. An empty chunk takes any job. */
+    boolean offer(Job job, JobPut put) {
+      Kind kind = job.getName() != null ? Kind.NAMED : put.isNumbered() ? Kind.NUMBERED : Kind.IDEMPOTENT;
+      boolean isOrdered = !put.isDelayed() && (job.options.key != null || kind == Kind.NAMED);
+      if ((!jobs.isEmpty() && job.getTransaction() != transaction)
+          || (isOrdered && kindByKey.computeIfAbsent(job.getKey(), absent -> kind) != kind)
+          || (kind == Kind.NAMED && !names.add(Arrays.asList(job.getKey(), job.getName())))) {
+        return false;
+      }
       jobs.add(job);
       puts.add(put);
+      transaction = job.getTransaction();
       bytes += put.getBytes();
-      if (job.options.key != null && !put.isDelayed()) {
-        isNumberedByKey.put(job.options.key, put.isNumbered());
-      }
+      return true;
     }
   }
 
@@ -51,7 +64,7 @@ final class BulkEnqueue {
     RuntimeException inputError = null;
     try {
       for (Job job : jobs) {
-        take(job);
+        take(job, jobs instanceof Collection);
         if (!failures.isEmpty()) {
           break;
         }
@@ -67,9 +80,10 @@ final class BulkEnqueue {
     return settled;
   }
 
-  private void take(Job job) {
+  /** An iterable that is not a collection may commit or roll back between two jobs, so each is written before the next is read. */
+  private void take(Job job, boolean isFromCollection) {
     Limits.require(job != null && job.task.tasks == tasks, "a job is null, or its task was defined by another Tasks");
-    if (job.getName() != null || job.getTransaction() != null || tasks.isRecording()) {
+    if ((job.getTransaction() != null && !isFromCollection) || tasks.isRecording()) {
       flush();
       if (failures.isEmpty()) {
         enqueueAlone(job);
@@ -77,10 +91,9 @@ final class BulkEnqueue {
       }
     }
     JobPut put = job.toPut();
-    if (!filling.accepts(job, put)) {
+    while (!filling.offer(job, put)) {
       sendChunk();
     }
-    filling.add(job, put);
     if (filling.jobs.size() == CHUNK_JOBS || filling.bytes >= CHUNK_BYTES) {
       sendChunk();
     }
@@ -108,6 +121,9 @@ final class BulkEnqueue {
     try {
       if (!failures.isEmpty()) {
         inFlight.puts.forEach(JobPut::skip);
+      } else if (inFlight.transaction != null) {
+        write(inFlight.jobs);
+        inFlight = new Chunk();
       } else if (!inFlight.puts.isEmpty()) {
         tasks.queue.sender().start(inFlight.puts);
       }
@@ -117,6 +133,18 @@ final class BulkEnqueue {
       // Nothing else would settle the chunk.
       inFlight.puts.forEach(JobPut::skip);
       throw error;
+    }
+  }
+
+  private void write(List<Job> jobs) {
+    try {
+      tasks.outbox.put(jobs);
+      settled += jobs.size();
+    } catch (HQueueException | RuntimeException error) {
+      HQueueException failure = error instanceof HQueueException ? (HQueueException) error : JobSender.databaseError(HQueueException.Code.FAILED, error, true);
+      for (Job job : jobs) {
+        failures.add(new Failure(settled++, job, failure));
+      }
     }
   }
 

@@ -29,6 +29,7 @@ public final class Job {
   private final Message message;
   private volatile PutResult receipt;
   private volatile String recordedId;
+  private volatile boolean isRecordedDuplicate;
 
   Job(Task<?> task, byte[] json, JobOptions given) {
     this.task = task;
@@ -135,8 +136,14 @@ public final class Job {
     return receipt == null ? recordedId : receipt.jobId();
   }
 
-  void setRecordedId(String recordedId) {
-    this.recordedId = recordedId;
+  /** Whether the receipt is {@link PutResult#isDuplicate a duplicate}, or a recording had already seen the idempotency key. */
+  public boolean isDuplicate() {
+    return receipt == null ? isRecordedDuplicate : receipt.isDuplicate();
+  }
+
+  void setRecorded(String id, boolean isDuplicate) {
+    recordedId = id;
+    isRecordedDuplicate = isDuplicate;
   }
 
   /** Asks the broker what has happened to the job. It needs the monitor or consume grant. */

@@ -92,8 +92,8 @@ public final class JobOptions {
   }
 
   /**
-   * An enqueue that repeats this key within the queue's deduplication window stores nothing, and its receipt is a duplicate. It must have the
-   * same argument and options. The key has 1 to 255 bytes, and excludes a name, a schedule and a transaction.
+   * An enqueue that repeats this key within the queue's {@link TasksBuilder#dedupWindow window} stores nothing, and is a duplicate. It must have the
+   * same task, argument and options, apart from tracing headers. The key has 1 to 255 bytes, and excludes a name, a schedule and a transaction.
    */
   public JobOptions setIdempotencyKey(String key) {
     idempotencyKey = Limits.checkIdempotencyKey(key);
@@ -103,6 +103,7 @@ public final class JobOptions {
   /**
    * Puts the job into the outbox of this PostgreSQL connection instead of calling a broker, so that it runs only if the caller commits.
    * It excludes a name and a schedule. If the database fails, the cause of the enqueue's error is the {@code SQLException}.
+   * A connection in auto-commit mode commits the job at once, and causes one warning.
    */
   public JobOptions setTransaction(Connection connection) {
     transaction = Objects.requireNonNull(connection, "connection");

@@ -17,6 +17,7 @@ final class JobQueue {
   final String name;
   private final int partitions;
   private final Duration ttl;
+  private final Duration dedupWindow;
   private final Duration retryFor;
   private final boolean ownsClient;
   private HQueueClient client;
@@ -27,6 +28,7 @@ final class JobQueue {
     name = settings.queueName;
     partitions = settings.partitions;
     ttl = settings.ttl;
+    dedupWindow = settings.dedupWindow;
     retryFor = settings.retryFor;
     client = settings.client;
     ownsClient = client == null;
@@ -46,7 +48,7 @@ final class JobQueue {
       }
     }
     if (sender == null) {
-      sender = new JobSender(client, name, partitions, ttl, retryFor);
+      sender = new JobSender(client, name, partitions, ttl, retryFor, dedupWindow);
     }
     return sender;
   }

@@ -8,6 +8,9 @@ import java.time.Duration;
 final class Limits {
   static final Duration MAX_DELAY = Duration.ofDays(366);
   static final Duration MIN_INTERVAL = Duration.ofSeconds(1);
+  /** A broker allows less, but an enqueue relies on this much for its own repeats. */
+  static final Duration MIN_DEDUP_WINDOW = Duration.ofMinutes(2);
+  static final Duration MAX_DEDUP_WINDOW = Duration.ofHours(24);
   private static final int MAX_NAME_BYTES = 255;
   private static final int MAX_NAMED_KEY_BYTES = 1024;
 

@@ -1,5 +1,6 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
+import com.etao.hadoop.hbase.queue.HQueueException;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashSet;
@@ -38,12 +39,13 @@ public final class Recording implements AutoCloseable {
   private final List<Cancellation> cancellations = new ArrayList<>();
   /** The name and key of each named job that has not been cancelled. */
   private final Set<List<String>> pending = new HashSet<>();
+  private final RecordedKeys keys = new RecordedKeys();
 
   Recording(Tasks tasks) {
     this.tasks = tasks;
   }
 
-  /** Every enqueue in order, including those that were later replaced or cancelled. */
+  /** Every enqueue in order, including duplicates and those that were later replaced or cancelled. */
   public synchronized List<Job> getJobs() {
     return new ArrayList<>(jobs);
   }
@@ -73,10 +75,11 @@ public final class Recording implements AutoCloseable {
     tasks.endRecording(this);
   }
 
-  synchronized void enqueue(Job job) {
+  synchronized void enqueue(Job job) throws HQueueException {
+    boolean isDuplicate = job.getIdempotencyKey() != null && keys.add(job);
     jobs.add(job);
     if (job.getTransaction() == null) {
-      job.setRecordedId("recorded-" + jobs.size());
+      job.setRecorded("recorded-" + jobs.size(), isDuplicate);
     }
     if (job.getName() != null) {
       pending.add(Arrays.asList(job.getName(), job.getKey()));

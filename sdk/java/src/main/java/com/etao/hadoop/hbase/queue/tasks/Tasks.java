@@ -4,6 +4,7 @@ import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.JobStatus;
 import com.etao.hadoop.hbase.queue.TaskPolicy;
 import java.io.Closeable;
+import java.util.Collections;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -14,6 +15,7 @@ public final class Tasks implements Closeable {
   final JsonCodec codec;
   final boolean lossyArguments;
   final JobQueue queue;
+  final SqlOutbox outbox;
   final Set<String> names = ConcurrentHashMap.newKeySet();
   /** The workers that have been started and not closed. */
   final Set<Worker> workers = ConcurrentHashMap.newKeySet();
@@ -23,6 +25,7 @@ public final class Tasks implements Closeable {
     codec = settings.codec;
     lossyArguments = settings.lossyArguments;
     queue = new JobQueue(settings);
+    outbox = new SqlOutbox(settings.queueName);
   }
 
   public static TasksBuilder builder(String queueName, JsonCodec codec) {
@@ -56,6 +59,7 @@ public final class Tasks implements Closeable {
   /**
    * Enqueues jobs from {@link Task#job} in batches, and returns their number once all are durable. It reads the iterable on this thread, holds
    * at most about 2,000 jobs, and keeps each key's order. It is not atomic. For a stream, pass {@code stream::iterator}.
+   * The jobs of a transaction share a statement only if they come from a {@code Collection}.
    *
    * @throws EnqueueManyException if a job or the iterable fails. It says which jobs are stored.
    */
@@ -117,7 +121,7 @@ public final class Tasks implements Closeable {
     if (current != null) {
       current.enqueue(job);
     } else if (job.getTransaction() != null) {
-      SqlOutbox.put(queue.name, job);
+      outbox.put(Collections.singletonList(job));
     } else {
       job.setReceipt(queue.sender().send(job.toPut()));
     }

@@ -14,6 +14,7 @@ public final class TasksBuilder {
   int partitions = 4;
   Duration ttl = Duration.ofDays(7);
   Duration retryFor = Duration.ofSeconds(30);
+  Duration dedupWindow;
   boolean lossyArguments;
 
   TasksBuilder(String queueName, JsonCodec codec) {
@@ -38,6 +39,14 @@ public final class TasksBuilder {
   public TasksBuilder ttl(Duration time) {
     require(time.getSeconds() >= 1, "a TTL is at least 1 second, not " + time);
     ttl = time;
+    return this;
+  }
+
+  /** How long an idempotency key is remembered, if the queue has to be created: from 2 minutes, which is the default, to 24 hours. */
+  public TasksBuilder dedupWindow(Duration time) {
+    require(time.compareTo(Limits.MIN_DEDUP_WINDOW) >= 0 && time.compareTo(Limits.MAX_DEDUP_WINDOW) <= 0,
+        "a deduplication window is 2 minutes to 24 hours, not " + time);
+    dedupWindow = time;
     return this;
   }
 

@@ -4,14 +4,18 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import org.slf4j.helpers.NOPLogger;
 
-/** The log of a worker. Without an SLF4J binding it writes to standard error, as the rest of the SDK does. */
+/** The log of a worker and its tasks. Without an SLF4J binding it writes to standard error, as the rest of the SDK does. */
 final class WorkerLog {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
 
   private WorkerLog() {}
 
   static void warn(String text) {
-    LOG.warn(text);
+    warn(Worker.class, text);
+  }
+
+  static void warn(Class<?> source, String text) {
+    LoggerFactory.getLogger(source).warn(text);
     printIfUnbound("WARN", text);
   }
 
