@@ -83,6 +83,7 @@
 
 mod account;
 mod call;
+mod call_table;
 mod choose;
 mod chunk;
 mod dispatch;
@@ -108,6 +109,7 @@ mod topic_runs;
 mod upkeep;
 
 pub use call::{CallId, Capacity, Failure, Reply, Request, Suspicion};
+pub use call_table::CallTable;
 pub use choose::adoption::Unadopted;
 pub use chunk::{Chunk, Missing, Position};
 pub use ending::{Ending, How, IdRanges, LogStart, Loss, UnreadLoss};

@@ -142,6 +142,7 @@ impl Api {
             registry: Arc::clone(registry),
             placement: router.placement().clone(),
             consumers: Arc::clone(&attached),
+            deliveries: Arc::clone(&memory.deliveries),
             scope: scope.clone(),
         };
         let registrations = Registrations::start(broker(), enrollment.clone(), attached);

@@ -49,11 +49,17 @@ pub struct Cluster {
     pub switch: Arc<Switch>,
     pub database: Arc<Database>,
     pub ensemble: Arc<Mutex<Server>>,
+    /// Of each broker. The default is the lowest.
+    memory_limit: Option<usize>,
 }
 
 impl Cluster {
     pub async fn start() -> (Self, Vec<Broker>) {
-        let cluster = Self::default();
+        Self::start_with_memory(MIN_MEMORY_LIMIT).await
+    }
+
+    pub async fn start_with_memory(limit: usize) -> (Self, Vec<Broker>) {
+        let cluster = Self { memory_limit: Some(limit), ..Self::default() };
         let brokers =
             join_all((0..BROKERS).map(|number| Broker::start(&cluster, number, Arc::new(SessionBook::in_memory())))).await;
         // The balancer gives a new member no partitions at first.
@@ -172,7 +178,7 @@ impl Broker {
             access: &access,
         };
         let placement = applicant.join(&coordinator, true, &scope).await.unwrap();
-        let memory = MemoryBudgets::new(Some(MIN_MEMORY_LIMIT), DEFAULT_TAIL_CACHE, MAX_MESSAGE_BYTES);
+        let memory = MemoryBudgets::new(cluster.memory_limit.or(Some(MIN_MEMORY_LIMIT)), DEFAULT_TAIL_CACHE, MAX_MESSAGE_BYTES);
         let services = Services::start(
             Foundation { identity, access, metadata, store, placement, push, hold_delivery: false, scope },
             &memory,

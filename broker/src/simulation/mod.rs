@@ -19,6 +19,7 @@ mod history;
 mod jobs;
 mod lag;
 mod leases;
+mod many_slots;
 mod memory;
 mod outcomes;
 mod problems;

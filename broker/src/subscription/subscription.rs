@@ -56,6 +56,11 @@ pub struct Subscription {
 }
 
 impl Subscription {
+    /// Celery also acknowledges tasks that it has not run yet, and those that it discards.
+    pub fn acknowledges_without_success(&self) -> bool {
+        self.reporter().name == CELERY_SUBSCRIBER
+    }
+
     #[must_use]
     pub fn new(broker: &BrokerParts, queue: QueueParts, name: &str, record: SubscriptionRecord, filter: TopicFilter) -> Self {
         let gate =
@@ -388,7 +393,7 @@ impl Subscription {
         for job in jobs {
             if awaiting.contains(&job.partition) {
                 link.postpone(job.id);
-            } else if let Some(worker) = self.staying_worker(job.partition) {
+            } else if let Some(worker) = self.staying_worker(job.partition).filter(|_| link.is_named(job.id)) {
                 self.endpoints.adopt(spec.clone(), link, worker, job).await;
             }
         }

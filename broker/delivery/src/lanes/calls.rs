@@ -11,6 +11,7 @@ use super::line::NextTurn;
 use super::naming::{Group, LaneId};
 use super::set::Lanes;
 use crate::call::CallId;
+use crate::call_table::CallTable;
 use crate::ids::{Mark, Ordinal};
 use crate::topic_runs::TopicRuns;
 
@@ -56,7 +57,7 @@ pub struct OpenCall {
 
 #[derive(Debug, Default)]
 pub struct Calls {
-    tracked: Vec<OpenCall>,
+    tracked: CallTable<OpenCall>,
     last: CallId,
     was_last_redelivery: bool,
     /// Includes the untracked calls.
@@ -157,15 +158,15 @@ impl Calls {
     }
 
     pub fn is_redelivery(&self, id: CallId) -> bool {
-        self.tracked.iter().any(|call| call.id == id && call.is_redelivery)
+        self.tracked.get(id).is_some_and(|call| call.is_redelivery)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &OpenCall> {
-        self.tracked.iter()
+        self.tracked.values()
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut OpenCall> {
-        self.tracked.iter_mut()
+        self.tracked.values_mut()
     }
 
     pub const fn next_id(&self) -> CallId {
@@ -201,11 +202,11 @@ impl Calls {
         self.last += 1;
         self.was_last_redelivery = call.is_redelivery;
         self.count += 1;
-        self.tracked.push(call);
+        self.tracked.insert(call.id, call);
     }
 
     pub fn get_mut(&mut self, id: CallId) -> Option<&mut OpenCall> {
-        self.tracked.iter_mut().find(|call| call.id == id)
+        self.tracked.get_mut(id)
     }
 
     pub fn obsolete_mut(&mut self, id: CallId) -> Option<&mut OpenCall> {
@@ -214,27 +215,27 @@ impl Calls {
 
     /// Finds a call, whether or not it is obsolete.
     pub fn find(&self, id: CallId) -> Option<&OpenCall> {
-        self.tracked.iter().chain(&self.obsolete).find(|call| call.id == id)
+        self.tracked.get(id).or_else(|| self.obsolete.iter().find(|call| call.id == id))
     }
 
     /// The point after the newest message of these lanes that is in a call.
     pub fn sent_to(&self, lanes: &Lanes) -> Mark {
-        let members = self.tracked.iter().filter(|call| !call.is_redelivery).flat_map(|call| &call.lanes);
+        let members = self.tracked.values().filter(|call| !call.is_redelivery).flat_map(|call| &call.lanes);
         members.filter_map(|(id, to)| lanes.get(*id)?.backlog.mark_below(*to)).max().unwrap_or_default()
     }
 
     pub fn jobs(&self) -> impl Iterator<Item = (CallId, Job)> {
-        self.tracked.iter().chain(&self.obsolete).filter_map(|call| Some((call.id, call.state.job()?)))
+        self.tracked.values().chain(&self.obsolete).filter_map(|call| Some((call.id, call.state.job()?)))
     }
 
     pub fn job_of(&self, id: CallId) -> Option<Job> {
-        self.jobs().find(|(call, _)| *call == id).map(|(_, job)| job)
+        self.find(id)?.state.job()
     }
 
     /// Says which worker has a call in flight. Redriven messages are finished, so their jobs are not listed.
     pub fn set_job(&mut self, id: CallId, next: Option<Job>) {
         let former = self.job_of(id);
-        match self.tracked.iter_mut().chain(&mut self.obsolete).find(|call| call.id == id) {
+        match self.tracked.get_mut(id).or_else(|| self.obsolete.iter_mut().find(|call| call.id == id)) {
             Some(call) if call.is_redelivery => return,
             Some(OpenCall { state: CallState::Ahead { job, .. }, .. }) => *job = next,
             Some(call) => call.state = next.map_or(CallState::Sent, CallState::Running),
@@ -255,18 +256,19 @@ impl Calls {
             self.set_job(id, None);
             self.obsolete.retain(|call| call.id != id);
         }
-        let index = self.tracked.iter().position(|call| call.id == id)?;
-        let call = self.tracked.swap_remove(index);
+        let call = self.tracked.remove(id)?;
         self.has_job_change |= call.state.job().is_some();
-        if self.tracked.capacity() > 4 * self.tracked.len().max(1) {
-            self.tracked.shrink_to(2 * self.tracked.len());
-        }
         Some(call)
     }
 
     pub fn untrack_all(&mut self) {
-        let ordinary = self.tracked.extract_if(.., |call| !call.is_redelivery);
-        self.obsolete.extend(ordinary.map(|call| OpenCall { lanes: SmallVec::new(), groups: SmallVec::new(), ..call }));
+        for call in std::mem::take(&mut self.tracked).into_values() {
+            if call.is_redelivery {
+                self.tracked.insert(call.id, call);
+            } else {
+                self.obsolete.push(OpenCall { lanes: SmallVec::new(), groups: SmallVec::new(), ..call });
+            }
+        }
         self.untracked_to = self.last;
         self.untracked = self.count;
     }
@@ -274,7 +276,7 @@ impl Calls {
     /// Checks that the ordinary or the redriven lanes in flight are exactly those of the calls.
     #[cfg(test)]
     pub fn check(&self, lanes: &Lanes, is_redelivery: bool) -> Result<(), &'static str> {
-        let calls = self.tracked.iter().filter(|call| call.is_redelivery == is_redelivery);
+        let calls = self.tracked.values().filter(|call| call.is_redelivery == is_redelivery);
         let mut counts = std::collections::BTreeMap::new();
         for group in calls.clone().flat_map(|call| &call.groups) {
             *counts.entry(*group).or_insert(0) += 1;

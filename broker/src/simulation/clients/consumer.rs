@@ -109,10 +109,12 @@ impl<H> ConsumerWith<H> {
     }
 }
 
-pub(super) fn registration(threads: u8) -> TRegistration {
+pub(super) fn registration(threads: u16) -> TRegistration {
     // Unlike the default value, an empty struct has no field set.
     let unset: TRegistration = decode(&[0]);
-    TRegistration { subscriber: Some("s".into()), connections: Some(threads.to_string()), ..unset }
+    let connections = threads.min(hqueue_metadata::MAX_CONNECTIONS);
+    let slots = (threads > connections).then_some(threads.into());
+    TRegistration { subscriber: Some("s".into()), connections: Some(connections.to_string()), slots, ..unset }
 }
 
 pub(super) fn decode<T: TSerializable>(bytes: &[u8]) -> T {

@@ -81,7 +81,7 @@ impl Scene {
         let tasks = vec![task(b"t", None), task(FAILING_TASK, Some(1))];
         let consumer = ConsumerWith { queue: "q", history: SharedHistory::default(), handler };
         let host = Host::new(number);
-        let worker = Worker::with_sdk(sdk, consumer, SLOTS, Some(tasks));
+        let worker = Worker::with_sdk(sdk, consumer, SLOTS.into(), Some(tasks));
         let running = worker.spawn(&self.cluster, &host);
         self.workers.push((host, worker, running));
     }

@@ -25,12 +25,8 @@ pub(super) fn trace(link: &Link, partition: i16, batch: &mut Batch) -> Trace {
     let open = ids.iter().zip(0..).find(|(id, _)| !successes.iter().any(|result| result.contains(**id)));
     let consumed = open.map_or(messages, |(_, position)| position);
 
-    let position_of = |job: &NamedJob| {
-        let position = ids.binary_search(job.ids.first()?).ok()?;
-        u32::try_from(position).ok().filter(|_| ids.get(position..).is_some_and(|rest| rest.starts_with(&job.ids)))
-    };
-    let named = link.named().into_iter().filter(|job| job.partition == partition);
-    if let Some((position, job)) = named.filter_map(|job| Some((position_of(&job)?, job))).min_by_key(|(position, _)| *position) {
+    let named_at = |position: u32| Some((position, link.named_prefix(partition, ids.get(position as usize..)?)?));
+    if let Some((position, job)) = (0..messages).find_map(named_at) {
         // Without results, the job is known to belong to this push only if none of the messages has had an earlier run.
         let is_proven = position <= consumed || (!may_have_run && job.attempt == 1);
         return Trace::Running { job, position, is_proven };

@@ -47,8 +47,13 @@ impl EndpointSet {
         let endpoint = self.dispatcher.context.endpoint(spec);
         adopt(&self.dispatcher, &endpoint, link, source, job).await;
         let mut draining = self.draining.lock();
-        draining.push(endpoint);
-        draining.retain(|endpoint| endpoint.is_busy());
+        // A worker can name thousands of jobs, so the list is not searched for each.
+        if draining.len() == draining.capacity() {
+            draining.retain(|endpoint| endpoint.is_busy());
+        }
+        if endpoint.is_busy() {
+            draining.push(endpoint);
+        }
     }
 
     /// Applies new options to the calls that start from now on.

@@ -23,7 +23,12 @@ impl ConnectionAccount {
 
     /// How many connections may be open. It falls below their number when other endpoints open some.
     pub fn limit(&self) -> u32 {
-        u32::try_from(1 + self.held.left_of(self.budget.connections.capacity()) / 2 / self.connection_bytes).unwrap_or(u32::MAX)
+        Self::limit_within(self.held.left_of(self.budget.connections.capacity()), self.connection_bytes)
+    }
+
+    /// The limit of an endpoint to which the others leave `free_bytes`.
+    pub fn limit_within(free_bytes: usize, connection_bytes: usize) -> u32 {
+        u32::try_from(1 + free_bytes / 2 / connection_bytes).unwrap_or(u32::MAX)
     }
 
     /// Whether the connections of all endpoints leave the memory to keep one open between calls.

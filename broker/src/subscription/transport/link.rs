@@ -13,6 +13,7 @@ use std::time::Duration;
 use hqueue_delivery::{Finished, TaskList, Topic};
 use hqueue_protocol::client::{Deadline, FrameReader, FrameStream, FrameWriter};
 use hqueue_protocol::generated::{TFinishedJobs, TRunningJob};
+use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -23,7 +24,7 @@ use super::turnover::Turnover;
 use super::worker::Worker;
 use crate::memory::Reservation;
 use crate::refusal::Refusal;
-use crate::subscription::flow::Slots;
+use crate::subscription::flow::{Ramp, Slots};
 
 const MAX_CONSUMER_FRAME_BYTES: usize = 1 << 20;
 /// A frame takes no further push once it is this large.
@@ -89,6 +90,8 @@ struct State {
     /// The id of the latest health check.
     last_check: i64,
     turnover: Turnover,
+    /// Set once the worker has raised its slots.
+    ramp: Option<Ramp>,
     moved: Vec<i64>,
     released_at: Option<Instant>,
     cancelled: Vec<i64>,
@@ -147,7 +150,19 @@ impl Link {
 
     /// The jobs that the worker has named, and that nobody has taken.
     pub fn named(&self) -> Vec<NamedJob> {
-        self.state.lock().results.named()
+        let mut state = self.state.lock();
+        state.results.expire();
+        state.results.named().all().cloned().collect()
+    }
+
+    /// Whether this job is among them.
+    pub fn is_named(&self, id: i64) -> bool {
+        self.state.lock().results.named().contains(id)
+    }
+
+    /// One of them that consists of the first of these messages, or the first few.
+    pub fn named_prefix(&self, partition: i16, ids: &[MessageId]) -> Option<NamedJob> {
+        self.state.lock().results.named().starting_at(partition, *ids.first()?).find(|job| ids.starts_with(&job.ids)).cloned()
     }
 
     /// Notes that the partition of a named job cannot decide about it yet.
@@ -172,7 +187,9 @@ impl Link {
 
     /// Whether it has named jobs or results.
     pub fn has_reports(&self) -> bool {
-        !self.named().is_empty() || !self.reported_partitions().is_empty()
+        let mut state = self.state.lock();
+        state.results.expire();
+        state.results.named().count() > 0 || !state.results.reported().partitions().is_empty()
     }
 
     /// Whether the worker has asked to leave, and has answered every job that it has named.
@@ -393,6 +410,9 @@ impl Link {
                 let mut state = self.state.lock();
                 let former = self.slots.swap(slots, Relaxed);
                 state.turnover.on_slots(former, slots);
+                if slots > former {
+                    state.ramp = Some(Ramp::new(former, Instant::now()));
+                }
                 self.has_news.notify_one();
             }
         }
@@ -454,11 +474,19 @@ impl Link {
 }
 
 impl Slots for Link {
+    fn stated(&self) -> Option<u32> {
+        self.worker.as_ref()?.slots
+    }
+
     fn available(&self, limit: u32) -> u32 {
         if self.is_silent() || self.exclusive.load(Relaxed) > 0 {
             return 0;
         }
-        limit.saturating_sub(self.adopted.load(Relaxed)).min(self.slots.load(Relaxed))
+        let available = limit.saturating_sub(self.adopted.load(Relaxed)).min(self.slots.load(Relaxed));
+        if available <= Ramp::FIRST_STEP {
+            return available;
+        }
+        self.state.lock().ramp.map_or(available, |ramp| ramp.limit(Instant::now()).min(available))
     }
 
     fn is_silent(&self) -> bool {

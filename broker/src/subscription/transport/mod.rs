@@ -13,6 +13,7 @@ mod forward;
 mod frames;
 mod job;
 mod link;
+mod named;
 mod network;
 mod reported;
 mod results;

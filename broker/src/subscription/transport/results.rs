@@ -8,15 +8,17 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::frames::{NamedJob, PushResult};
+use super::named::NamedJobs;
 use super::reported::{KEEP_RESULTS, Reported};
 use super::worker::Worker;
 use crate::memory::Reservation;
 
-/// Further names are ignored, so those jobs may run again.
-const MAX_NAMED_JOBS: usize = 1024;
-const MAX_NAMED_IDS: usize = 32_768;
-/// The entries of a named job in both tables, apart from its ids.
-const NAMED_JOB_BYTES: usize = 256;
+/// A running and a finished job for each slot. Further names are ignored, so those jobs may run again.
+const MAX_NAMED_JOBS: usize = 2 * Worker::MAX_SLOTS as usize;
+/// About as many as fit into a frame.
+const MAX_NAMED_IDS: usize = 65_536;
+/// The entries of a named job in all tables, apart from its ids.
+const NAMED_JOB_BYTES: usize = 384;
 
 #[derive(Debug, Default)]
 struct Awaited {
@@ -35,8 +37,7 @@ impl Awaited {
 #[derive(Debug, Default)]
 pub(super) struct Results {
     awaited: BTreeMap<i64, Awaited>,
-    /// The named jobs that nobody has taken.
-    named: Vec<NamedJob>,
+    named: NamedJobs,
     reported: Reported,
     /// What `named` and `reported` are charged to.
     memory: Option<Reservation>,
@@ -64,10 +65,11 @@ impl Results {
             Some(_) => result.consumed = -1,
             None => {}
         }
-        if result.id < 0 && result.is_last() {
-            for job in self.named.iter_mut().filter(|job| job.id == result.id) {
-                job.ended_at = Some(Instant::now());
-            }
+        if result.id < 0
+            && result.is_last()
+            && let Some(job) = self.named.get_mut(result.id)
+        {
+            job.ended_at = Some(Instant::now());
         }
         awaited.result = Some(result);
         if awaited.has_news()
@@ -89,12 +91,12 @@ impl Results {
     }
 
     pub(super) fn is_awaited(&self) -> bool {
-        self.awaited.len() > self.named.len()
+        self.awaited.len() > self.named.count()
     }
 
     /// The results that someone is waiting for, apart from that of this push.
     pub(super) fn awaited_beside(&self, id: i64) -> usize {
-        self.awaited.len().saturating_sub(self.named.len() + usize::from(self.awaited.contains_key(&id)))
+        self.awaited.len().saturating_sub(self.named.count() + usize::from(self.awaited.contains_key(&id)))
     }
 
     pub(super) fn forget(&mut self, id: i64) {
@@ -108,32 +110,37 @@ impl Results {
     }
 
     pub(super) fn name(&mut self, job: NamedJob) {
-        let jobs = self.named.len() + 1;
-        let ids = self.named_ids() + job.ids.len();
+        let jobs = self.named.count() + 1;
+        let ids = self.named.messages() + job.ids.len();
         if jobs <= MAX_NAMED_JOBS && ids <= MAX_NAMED_IDS && !self.awaited.contains_key(&job.id) && self.charge(jobs, ids) {
             self.expect(job.id);
-            self.named.push(job);
+            self.named.insert(job);
         }
     }
 
-    /// The named jobs that nobody has taken.
-    pub(super) fn named(&mut self) -> Vec<NamedJob> {
+    pub(super) const fn named(&self) -> &NamedJobs {
+        &self.named
+    }
+
+    /// Forgets the results that no partition has asked for in time.
+    pub(super) fn expire(&mut self) {
         self.reported.expire();
-        for job in self.named.extract_if(.., |job| job.ended_at.is_some_and(|at| at.elapsed() >= KEEP_RESULTS)) {
-            self.awaited.remove(&job.id);
+        let expired = self.named.all().filter(|job| job.ended_at.is_some_and(|at| at.elapsed() >= KEEP_RESULTS));
+        for id in expired.map(|job| job.id).collect::<Vec<_>>() {
+            self.named.remove(id);
+            self.awaited.remove(&id);
         }
-        self.charge(self.named.len(), self.named_ids());
-        self.named.clone()
+        self.charge(self.named.count(), self.named.messages());
     }
 
     pub(super) fn postpone(&mut self, id: i64) {
-        for job in self.named.iter_mut().filter(|job| job.id == id) {
+        if let Some(job) = self.named.get_mut(id) {
             job.postponed_at = Some(Instant::now());
         }
     }
 
     pub(super) fn report(&mut self, jobs: &TFinishedJobs, worker: Option<&Worker>) {
-        let named = named_bytes(self.named.len(), self.named_ids());
+        let named = named_bytes(self.named.count(), self.named.messages());
         self.reported.add(jobs, worker, |bytes| self.memory.as_mut().is_none_or(|memory| memory.try_set(named + bytes)));
     }
 
@@ -143,13 +150,9 @@ impl Results {
 
     /// Returns false if the job was taken already.
     pub(super) fn take_named(&mut self, id: i64) -> bool {
-        let is_taken = self.named.extract_if(.., |job| job.id == id).count() > 0;
-        self.charge(self.named.len(), self.named_ids());
+        let is_taken = self.named.remove(id);
+        self.charge(self.named.count(), self.named.messages());
         is_taken
-    }
-
-    fn named_ids(&self) -> usize {
-        self.named.iter().map(|job| job.ids.len()).sum()
     }
 
     /// Returns false if there is no memory for that many named jobs and ids.
@@ -202,7 +205,7 @@ mod tests {
         for id in -5..0 {
             table.name(NamedJob { id, ids: [MessageId::MIN].into(), ..NamedJob::empty() });
         }
-        assert_eq!(table.named().len(), 2);
+        assert_eq!(table.named().count(), 2);
         assert!(table.take_named(-5) && table.take_named(-4));
         assert_eq!(budget.used(), 0);
     }
@@ -210,12 +213,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn named_jobs_are_bounded_and_finished_ones_expire() {
         let mut table = Results::default();
-        for id in -2000..0 {
+        for id in -30_000..0 {
             table.name(NamedJob { id, ids: [MessageId::MIN].into(), ..NamedJob::empty() });
         }
-        table.deliver(PushResult { id: -2000, consumed: 1, ..PushResult::default() });
-        assert_eq!(table.named().len(), MAX_NAMED_JOBS);
+        table.deliver(PushResult { id: -30_000, consumed: 1, ..PushResult::default() });
+        assert_eq!(table.named().count(), MAX_NAMED_JOBS);
         tokio::time::advance(KEEP_RESULTS).await;
-        assert_eq!((table.named().len(), table.awaited.len()), (MAX_NAMED_JOBS - 1, MAX_NAMED_JOBS - 1));
+        table.expire();
+        assert_eq!((table.named().count(), table.awaited.len()), (MAX_NAMED_JOBS - 1, MAX_NAMED_JOBS - 1));
     }
 }

@@ -14,7 +14,9 @@ use hqueue_protocol::duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::contract::CONNECTION_BYTES;
 use super::spec::EndpointSpec;
+use crate::subscription::flow::{ConnectionAccount, DeliveryBudget};
 
 /// After this many missed heartbeats a worker gets no more pushes, since each would have to wait for its timeout.
 const SILENT_AFTER: u32 = 3;
@@ -33,11 +35,21 @@ pub struct Worker {
     pub tasks: Option<Arc<TaskList>>,
     /// Sorted.
     pub task_names: Vec<Arc<Topic>>,
+    /// Replaces the `connections` of its registration, which is stored and so cannot exceed what older brokers read.
+    pub slots: Option<u32>,
     timeout: Mutex<Duration>,
     is_silent: AtomicBool,
 }
 
 impl Worker {
+    /// The names of this many running jobs still fit into one registration.
+    pub const MAX_SLOTS: u32 = 10_000;
+
+    /// How many jobs of one worker the broker has the memory to follow, if nothing else needs it.
+    pub fn slots_within(budget: &DeliveryBudget) -> u32 {
+        ConnectionAccount::limit_within(budget.connections.max(), CONNECTION_BYTES)
+    }
+
     pub fn new(id: &str, main_id: Option<&str>, consumer_id: &str, host: IpAddr) -> Self {
         let id = hash_id(id);
         let main_id = main_id.map_or(id, hash_id);
@@ -55,6 +67,7 @@ impl Worker {
             address: None,
             tasks: None,
             task_names: Vec::new(),
+            slots: None,
             timeout: Mutex::new(Duration::MAX),
             is_silent: AtomicBool::new(false),
         }

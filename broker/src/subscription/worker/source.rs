@@ -64,13 +64,13 @@ impl Source for SubscriptionWorker {
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
         let call = batch.call;
         let accepted = std::mem::take(&mut batch.exchange.accepted);
-        let exchange = batch.exchange.clone();
+        let exchange = Exchange { acknowledged_error: None, trace: None, ..batch.exchange.clone() };
         let outcome = &Outcome::Consumed(count);
         let (ids, tally) = batch.ids_and_tally();
         let Some(&[last, next]) = ids.get((count as usize).saturating_sub(1)..=count as usize) else { return };
         self.update(|state| {
             let mut report = None;
-            if let Some((_, rest)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
+            if let Some(rest) = state.calls.get_mut(call) {
                 let ended = Call::ended(InFlightCall { last, ..rest.clone() }, outcome, true, ids, exchange);
                 report = Some(CallReport { call: ended, outcome, accepted, tally, is_partial: true, is_one_by_one: false });
                 rest.first = next;
@@ -94,7 +94,7 @@ impl Source for SubscriptionWorker {
         let ids = batch.free_bodies();
         let Some(&last) = ids.get((count as usize).saturating_sub(1)) else { return };
         self.update(|state| {
-            if let Some((_, kept)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
+            if let Some(kept) = state.calls.get_mut(call) {
                 kept.last = last;
                 kept.messages = count;
             }
@@ -123,6 +123,12 @@ impl Source for SubscriptionWorker {
     }
 
     fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) -> bool {
+        // A job that has failed is counted and listed apart from the successes before it.
+        if let (Outcome::Consumed(count @ 2..), true) = (outcome, batch.exchange.acknowledged_error.is_some()) {
+            Arc::clone(&self).acknowledge(&mut batch, *count - 1);
+            let reply = if matches!(reply, Reply::First(_)) { Reply::First(1) } else { reply };
+            return self.complete(batch, &Outcome::Consumed(1), reply);
+        }
         let Batch { first, call, is_redelivery, is_in_doubt, task, .. } = batch;
         let reporter = &self.context.reporter;
         let partition = self.partition();
@@ -133,7 +139,7 @@ impl Source for SubscriptionWorker {
             && (is_redelivery || batch.own_attempts().is_some() || batch.is_last_attempt(&self.context.options()));
         let mut exchange = std::mem::take(&mut batch.exchange);
         let accepted = std::mem::take(&mut exchange.accepted);
-        if !matches!(outcome, Outcome::Consumed(_)) {
+        if !matches!(outcome, Outcome::Consumed(_)) || exchange.acknowledged_error.is_some() {
             exchange.topic = batch.first_topic();
         }
         let reply = if is_redelivery { tried_once(outcome, &exchange, reply) } else { reply };

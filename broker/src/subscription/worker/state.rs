@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{
-    Action, Blockage, CallId, Delivery, Demand, Ending, Event, How, KeyStanding, Losses, Obstacle, Phase, Request, Stale, Wanted,
+    Action, Blockage, CallId, CallTable, Delivery, Demand, Ending, Event, How, KeyStanding, Losses, Obstacle, Phase, Request,
+    Stale, Wanted,
 };
 use hqueue_metadata::{Checkpoint, Discards, Progress};
 use hqueue_protocol::id::MessageId;
@@ -99,7 +100,7 @@ pub(super) struct WorkerState {
     /// Kept from a report until nothing is unfinished.
     pub(super) task_counts: Option<Box<TaskCounts>>,
     pub(super) pulls: Option<Box<Pulls>>,
-    pub(super) calls: Vec<(CallId, InFlightCall)>,
+    pub(super) calls: CallTable<InFlightCall>,
     pub(super) is_closed: bool,
     /// Set if the watchdog found the worker stalled.
     pub(super) was_stalled: bool,
@@ -134,7 +135,7 @@ impl WorkerState {
             keeping: Keeping::default(),
             task_counts: None,
             pulls: None,
-            calls: Vec::new(),
+            calls: CallTable::default(),
             is_closed: false,
             was_stalled: false,
             lookahead,
@@ -220,7 +221,7 @@ impl WorkerState {
 
     /// Follows a seek to this id. The results of the calls that it has passed may never arrive.
     pub(super) fn note_interrupted(&self, to: MessageId) {
-        for (_, call) in self.calls.iter().filter(|(_, call)| !call.is_redelivery && call.first <= to) {
+        for call in self.calls.values().filter(|call| !call.is_redelivery && call.first <= to) {
             self.account.enter_interrupted(call, to);
         }
     }
@@ -340,7 +341,7 @@ impl WorkerState {
                 || obstacles.has_failures,
             is_suspended: self.timers.suspended_until.is_some(),
             blockage: obstacles.blockage,
-            in_flight: self.calls.iter().map(|(_, call)| u64::from(call.messages)).sum(),
+            in_flight: self.calls.values().map(|call| u64::from(call.messages)).sum(),
             is_span_full: self.reading.has_unread && report.is_span_full,
             record_failure: self.keeping.failure().map(str::to_owned),
             damage: if self.is_stopped() { self.keeping.damage.as_deref().cloned() } else { None },
@@ -375,7 +376,7 @@ impl WorkerState {
             pace: paced_until.filter(|until| *until > now).map(|until| until - now),
             is_lingering: self.reading.has_unread && self.is_lingering(now),
             awaits_former_calls: self.delivery.hold().awaits_former_calls(),
-            calls: self.calls.iter().map(|(_, call)| call).filter(is_relevant).cloned().collect(),
+            calls: self.calls.values().filter(is_relevant).cloned().collect(),
         }
     }
 
@@ -460,7 +461,7 @@ impl WorkerState {
         request.may_have_run |= self.checkpoint.past().replayed.is_some_and(|replayed| first.timestamp <= replayed.at);
         let batch = Batch::new(request, memory);
         let Batch { call, messages, attempts, is_redelivery, .. } = batch;
-        self.calls.push((call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery }));
+        self.calls.insert(call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery });
         Some(batch)
     }
 
@@ -469,22 +470,22 @@ impl WorkerState {
         let Batch { call, first, messages, attempts, is_redelivery, .. } = batch;
         let last = ids.last().copied().unwrap_or(first);
         let gaps = request.gaps;
-        self.calls.push((call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery }));
+        self.calls.insert(call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery });
         batch
     }
 
     /// Where to note the result of a call, if the partition's next owner has to apply it.
     pub(super) fn results_for(&mut self, call: CallId) -> Option<&mut CallResults> {
         let own = self.outlasting.as_mut()?;
-        let is_delivery = self.calls.iter().any(|(id, flight)| *id == call && !flight.is_redelivery);
+        let is_delivery = self.calls.get(call).is_some_and(|flight| !flight.is_redelivery);
         (is_delivery && call > self.delivery.report().obsolete_to).then_some(&mut own.results)
     }
 
     pub(super) fn end_call(&mut self, call: CallId) -> Option<InFlightCall> {
-        let index = self.calls.iter().position(|(id, _)| *id == call)?;
+        let ended = self.calls.remove(call)?;
         if let Some(own) = &self.outlasting {
             own.call_ended.notify_one();
         }
-        Some(self.calls.swap_remove(index).1)
+        Some(ended)
     }
 }

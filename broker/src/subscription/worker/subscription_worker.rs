@@ -406,7 +406,7 @@ impl SubscriptionWorker {
             return Vec::new();
         }
         let state = self.lock();
-        state.calls.iter().filter_map(|(id, call)| Some((state.delivery.details().task_of(*id)?, call.began))).collect()
+        state.calls.entries().filter_map(|(id, call)| Some((state.delivery.details().task_of(id)?, call.began))).collect()
     }
 
     /// How many waits a `resume` would end.

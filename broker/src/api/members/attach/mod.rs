@@ -2,6 +2,7 @@
 
 mod attachment;
 mod share;
+mod slots;
 mod task_list;
 
 use std::net::IpAddr;
@@ -21,7 +22,7 @@ use super::enrollment::{Enrollment, Wanted};
 use crate::api::access::{Caller, RequestContext};
 use crate::catalog::QueueRegistry;
 use crate::cluster::{Feature, Lease};
-use crate::memory::Reservation;
+use crate::memory::{DeliveryBudget, Reservation};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 use crate::subscription::{AttachedConsumers, ConsumerName, Link, Worker};
@@ -40,6 +41,7 @@ pub struct AttachContext {
     pub registry: Arc<QueueRegistry>,
     pub placement: Placement,
     pub consumers: Arc<AttachedConsumers>,
+    pub deliveries: Arc<DeliveryBudget>,
     pub scope: TaskScope,
 }
 
@@ -72,7 +74,8 @@ impl Attachments {
         let (queue, id) = (registry.find(&args.queue_name).await?, fastrand::i64(1..));
         let tenant = caller.tenant(&args.queue_name);
         let named_jobs = self.enrollment.retained.named_jobs(tenant);
-        let link = link_for(&mut args.registration, &args.consumer_id, session.peer().ip(), named_jobs)?;
+        let grant = slots::grant(&mut args.registration, Worker::slots_within(&self.context.deliveries))?;
+        let link = link_for(&mut args.registration, grant.slots, &args.consumer_id, session.peer().ip(), named_jobs)?;
         let is_worker = link.worker().map(|_| true);
         let tasks = link.tasks().map(|tasks| tasks.len());
         let name_bytes = link.task_names().iter().map(|topic| topic.name.len()).sum();
@@ -133,22 +136,29 @@ impl Attachments {
         self.enrollment.confirm(&queue, found, &wanted).await?;
         session.upgrade(stream?);
         let (address, heartbeat_ms) = (self.context.address.clone(), to_i32(HEARTBEAT.as_millis()));
+        let warnings: Vec<String> = enrolled.warnings.into_iter().flatten().chain(grant.warning).collect();
         Ok(TAttached::new(
             address,
             owners,
             heartbeat_ms,
             queue.uid.to_string(),
-            enrolled.warnings,
+            (!warnings.is_empty()).then_some(warnings),
             connections,
             is_worker,
             tasks.map(|_| true),
-            None,
+            grant.slots.map(to_i32),
         ))
     }
 }
 
 /// Takes a worker's jobs and tasks out of the request, which is kept for as long as the stream.
-fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr, memory: Reservation) -> Result<Link, Refusal> {
+fn link_for(
+    request: &mut TRegistration,
+    slots: Option<u32>,
+    consumer_id: &str,
+    host: IpAddr,
+    memory: Reservation,
+) -> Result<Link, Refusal> {
     let running = request.running.take().unwrap_or_default();
     let finished = request.finished.take().unwrap_or_default();
     let tasks = request.tasks.take();
@@ -166,6 +176,7 @@ fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr, memory
         check_id("main worker id", main_id)?;
     }
     let mut worker = Worker::new(id, main_id, consumer_id, host);
+    worker.slots = slots;
     // For the same reason, an empty list counts only for a consumer that says it runs tasks.
     let tasks = tasks.filter(|tasks| !tasks.is_empty() || request.runs_tasks == Some(true));
     worker.tasks = tasks.as_deref().map(task_list::parse).transpose()?.map(Arc::new);

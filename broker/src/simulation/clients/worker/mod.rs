@@ -45,17 +45,17 @@ pub enum Sdk {
 pub struct Worker {
     sdk: Sdk,
     consumer: ConsumerWith<JobHandler>,
-    threads: u8,
+    threads: u16,
     tasks: Option<Vec<TTask>>,
     state: Mutex<State>,
 }
 
 impl Worker {
     pub fn new(consumer: ConsumerWith<JobHandler>, threads: u8, tasks: Option<Vec<TTask>>) -> Arc<Self> {
-        Self::with_sdk(Sdk::Current, consumer, threads, tasks)
+        Self::with_sdk(Sdk::Current, consumer, threads.into(), tasks)
     }
 
-    pub fn with_sdk(sdk: Sdk, consumer: ConsumerWith<JobHandler>, threads: u8, tasks: Option<Vec<TTask>>) -> Arc<Self> {
+    pub fn with_sdk(sdk: Sdk, consumer: ConsumerWith<JobHandler>, threads: u16, tasks: Option<Vec<TTask>>) -> Arc<Self> {
         Arc::new(Self { sdk, consumer, threads, tasks, state: Mutex::default() })
     }
 

@@ -50,7 +50,7 @@ pub(super) struct State {
     /// The pushes that were cancelled or moved on the current streams, by broker and id.
     pub(super) withdrawn: BTreeSet<(u8, i64)>,
     pub(super) ledger: Ledger,
-    pub(super) busy_threads: u8,
+    pub(super) busy_threads: u16,
     pub(super) is_leaving: bool,
     pub(super) topics: Option<Vec<Vec<u8>>>,
 }

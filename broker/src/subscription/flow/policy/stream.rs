@@ -8,6 +8,8 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use hqueue_delivery::Capacity;
+use hqueue_metadata::MAX_CONNECTIONS;
+use tokio::time::Instant;
 
 use super::contract::FlowPolicy;
 use crate::subscription::flow::burst::Burst;
@@ -21,6 +23,9 @@ const INITIAL_CALLS: u32 = 8;
 
 /// What a worker says about its threads.
 pub trait Slots: Debug + Send + Sync {
+    /// Its number of slots, if that replaces its `connections`.
+    fn stated(&self) -> Option<u32>;
+
     /// How many calls it takes at the moment, out of the `limit` that it would take if it had no other jobs.
     fn available(&self, limit: u32) -> u32;
 
@@ -34,16 +39,23 @@ pub struct StreamPolicy {
     lateness: Lateness,
     burst: Burst,
     slots: Option<Arc<dyn Slots>>,
+    stated_slots: Option<u32>,
 }
 
 impl StreamPolicy {
     pub fn new(options: FlowOptions) -> Self {
-        Self { tuning: tuning(options), lateness: Lateness::after_first_success(), burst: Burst::default(), slots: None }
+        Self {
+            tuning: tuning(options),
+            lateness: Lateness::after_first_success(),
+            burst: Burst::default(),
+            slots: None,
+            stated_slots: None,
+        }
     }
 
     /// A worker's first jobs may run for hours, and it gives back those for which it has no thread. So they can be late too.
     pub fn for_worker(options: FlowOptions, slots: Arc<dyn Slots>) -> Self {
-        Self { lateness: Lateness::from_first_call(), slots: Some(slots), ..Self::new(options) }
+        Self { lateness: Lateness::from_first_call(), stated_slots: slots.stated(), slots: Some(slots), ..Self::new(options) }
     }
 
     fn calls_with_burst(&self, burst: u32) -> u32 {
@@ -66,7 +78,11 @@ impl FlowPolicy for StreamPolicy {
     }
 
     fn fixed_limit(&self) -> Option<u32> {
-        self.tuning.fixed_limit()
+        self.stated_slots.or_else(|| self.tuning.fixed_limit())
+    }
+
+    fn max_connections(&self, _: Instant) -> u32 {
+        self.stated_slots.unwrap_or(MAX_CONNECTIONS.into())
     }
 
     fn calls(&self, _: u32) -> u32 {
