@@ -196,14 +196,22 @@ impl Supervisor {
         self.owners_changed.notify_one();
     }
 
-    /// All attachments of a process get the same warnings from the same brokers, so only the main one acts on them.
-    fn note_reply(&self, warnings: &[String], knows_tasks: bool) {
+    fn note_reply(&self, attached: &TAttached) {
         let Attachment { args, process, monitor, .. } = &self.attachment;
-        if args.registration.main_worker_i_d.is_some() {
+        if let Some(slots) = args.registration.slots
+            && attached.slots.is_none()
+        {
+            monitor.warn(&[format!("a broker up to version 0.1.4 fills only 256 of the worker's {slots} slots")]);
+        }
+        // Apart from the one about its slots, an additional attachment gets the same warnings as the main one.
+        let is_main = args.registration.main_worker_i_d.is_none();
+        if is_main || attached.slots.is_some_and(|granted| Some(granted) < args.registration.slots) {
+            monitor.warn(attached.warnings.as_deref().unwrap_or_default());
+        }
+        if !is_main {
             return;
         }
-        monitor.warn(warnings);
-        if knows_tasks {
+        if attached.knows_tasks == Some(true) {
             process.broker_knows_tasks.cancel();
         } else {
             monitor.warn_of_ignored_policies(args.registration.tasks.as_deref().unwrap_or_default(), &process.tasks_with_slots);
@@ -231,11 +239,11 @@ impl Supervisor {
                 return (address, error.into());
             }
         };
+        self.note_reply(&attached);
         let (broker, owners) = (attached.address.unwrap_or_default(), attached.owners.unwrap_or_default());
         let is_recovery = self.owners.borrow_mut().opened(&address, broker, owners);
         tracing::info!(broker = address, consumer = self.attachment.args.consumer_id, is_recovery, "attached");
         self.queue_id.replace_with(|known| attached.queue_i_d.or(known.take()));
-        self.note_reply(&attached.warnings.unwrap_or_default(), attached.knows_tasks == Some(true));
         self.on_change();
         self.ready.take().into_iter().for_each(|ready| drop(ready.send(Ok(()))));
         let heartbeat = Duration::from_millis(attached.heartbeat_ms.unwrap_or_default().max(100).unsigned_abs().into());

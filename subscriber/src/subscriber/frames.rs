@@ -17,6 +17,8 @@ use crate::message::Message;
 
 /// The broker keeps no more.
 const MAX_REASON_BYTES: usize = 1024;
+/// Half of the broker's limit for a frame, which many failures at once could exceed.
+const FULL_RESULTS_BYTES: usize = 512 << 10;
 
 /// A `TPush`.
 #[derive(Debug)]
@@ -192,6 +194,7 @@ impl JobName {
 #[derive(Debug, Default)]
 pub(super) struct ConsumerFrames {
     /// Running jobs and lists of finished ones precede the results. Each may have enough ids to fill a frame, so it has its own.
+    /// Results that have filled a frame are here too.
     leading: Vec<Bytes>,
     results: Vec<u8>,
     count: u32,
@@ -241,6 +244,11 @@ impl ConsumerFrames {
     }
 
     pub(super) fn add(&mut self, id: i64, answer: &Answer) {
+        if self.results.len() >= FULL_RESULTS_BYTES {
+            let full =
+                Self { results: std::mem::take(&mut self.results), count: std::mem::take(&mut self.count), ..Self::default() };
+            self.leading.extend(full.encode());
+        }
         let out = &mut self.results;
         number(out, 1, Kind::I64, id);
         count(out, 2, answer.consumed());

@@ -27,6 +27,7 @@ use super::running::Running;
 use super::sequencer::DeliveryOrder;
 use super::service::SubscriberService;
 use super::subscription::Subscription;
+use super::worker::MAX_SLOTS;
 use super::zookeeper::SubscriberZooKeeper;
 use crate::error::Error;
 use crate::hqueue::HQueue;
@@ -127,7 +128,7 @@ impl HQueueSubscriber {
         self
     }
 
-    /// Has each broker keep up to `count` calls (1 to 256) in flight to this process. Default: the
+    /// Has each broker keep up to `count` calls in flight to this process: 1 to 256, or to 10,000 if it is attached. Default: the
     /// subscription's `connections` option, which is `auto` for a new one.
     #[must_use]
     pub fn connections(mut self, count: u16) -> Self {
@@ -173,8 +174,9 @@ impl HQueueSubscriber {
         if self.is_running() {
             return Ok(());
         }
-        if let Some(count) = self.connections.filter(|count| !(1..=MAX_CONNECTIONS).contains(count)) {
-            return Err(Error::Invalid(format!("{count} connections: expected 1 to {MAX_CONNECTIONS}")));
+        let most = if self.is_attached { MAX_SLOTS } else { MAX_CONNECTIONS };
+        if let Some(count) = self.connections.filter(|count| !(1..=most).contains(count)) {
+            return Err(Error::Invalid(format!("{count} connections: expected 1 to {most}")));
         }
         let in_code = self.options.get(DeliveryOrder::OPTION).map(|order| DeliveryOrder::of_option(order.as_bytes()));
         // Every push names its ordering if the subscriber is attached, or if the brokers are new enough for these options.
@@ -226,6 +228,7 @@ impl HQueueSubscriber {
         TRegistration {
             connections: self.connection_count().map(|count| count.to_string()),
             connections_is_default: self.connection_count().map(|_| self.connections.is_none()),
+            slots: self.connections.filter(|count| *count > MAX_CONNECTIONS).map(i32::from),
             options: (!self.options.is_empty()).then(|| self.options.clone()),
             filter: self.filter.to_wire(),
             runs_tasks: self.listeners.tasks.is_some().then_some(true),
@@ -236,7 +239,7 @@ impl HQueueSubscriber {
 
     /// With a limit on listeners, more pushes than that would only wait.
     fn connection_count(&self) -> Option<u16> {
-        self.connections.or(self.hqueue.limit.as_ref().map(|limit| limit.listeners.min(MAX_CONNECTIONS)))
+        self.connections.or(self.hqueue.limit.as_ref().map(|limit| limit.listeners)).map(|count| count.min(MAX_CONNECTIONS))
     }
 
     fn start_attached(&self, running: &Running, ready: Ready) -> Result<(), Error> {

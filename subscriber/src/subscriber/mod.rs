@@ -42,3 +42,4 @@ pub(crate) use self::running::Group;
 pub use self::sequencer::DeliveryOrder;
 pub use self::subscription::Subscription;
 pub(crate) use self::subscription::position_text;
+pub(crate) use self::worker::MAX_SLOTS;

@@ -2,7 +2,7 @@
 //!
 //! The results of a lost stream go to the same brokers, and must get there first. They are therefore kept under the same lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,8 @@ use crate::message::Message;
 use crate::progress::Progress;
 
 const KEEP_RESULT: Duration = Duration::from_secs(600);
-const MAX_RESULTS: usize = 512;
+/// More than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs.
+const MAX_JOBS: usize = 12_000;
 /// How long after its last job a worker that is leaving tries to report its results. This is enough for a broker to restart.
 const REPORT_WINDOW: Duration = Duration::from_secs(5);
 /// A call on a shared channel may have 1 MiB, including its header.
@@ -28,7 +29,7 @@ const MAX_ATTACH_BYTES: usize = 1023 << 10;
 /// What a stream's registration has told the broker.
 #[derive(Debug, Default)]
 pub(super) struct Registered {
-    jobs: Vec<i64>,
+    jobs: BTreeSet<i64>,
     unconfirmed_version: u64,
 }
 
@@ -139,8 +140,7 @@ impl Orphans {
             stream.report_finished(self.unconfirmed.current(Instant::now()));
         }
         for (id, job) in self.current() {
-            job.tell(id, stream, registered.jobs.contains(&id));
-            registered.jobs.retain(|other| *other != id);
+            job.tell(id, stream, registered.jobs.remove(&id));
         }
         registered.jobs.into_iter().for_each(|forgotten| stream.answer(forgotten, &Answer::GIVEN_BACK));
     }
@@ -165,6 +165,11 @@ impl Orphans {
         self.last_id -= 1;
         self.streams.iter().for_each(|stream| job.tell(self.last_id, stream, false));
         self.jobs.insert(self.last_id, job);
+        if self.jobs.len() > MAX_JOBS
+            && let Some((&oldest, _)) = self.jobs.iter().rfind(|(_, job)| job.result.is_some())
+        {
+            self.jobs.remove(&oldest);
+        }
         self.last_id
     }
 
@@ -173,8 +178,6 @@ impl Orphans {
             (job.result, job.name.finished) = (Some(result), Some(Instant::now()));
             self.streams.iter().for_each(|stream| job.tell(id, stream, true));
         }
-        let mut room = 0..MAX_RESULTS;
-        self.jobs.retain(|_, job| job.result.is_none() || room.next().is_some());
     }
 
     /// A broker forgets a job that has moved, although its partition may come back.

@@ -13,8 +13,10 @@ use super::hung::HUNG_AFTER;
 use super::orphans::Orphan;
 use crate::lease::{Lease, Renewal};
 
-/// With this many slots, only `connections` limits the broker.
-pub(super) const ALL_SLOTS: usize = 256;
+/// The most slots that a worker can register.
+pub(crate) const MAX_SLOTS: u16 = 10_000;
+/// With this many slots in a frame, only the registration limits the broker.
+pub(super) const ALL_SLOTS: usize = MAX_SLOTS as usize;
 
 #[derive(Debug)]
 pub(super) struct Worker {

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use hqueue_metadata::MAX_CONNECTIONS;
 use hqueue_protocol::generated::TTask;
+
+use crate::subscriber::MAX_SLOTS;
 
 /// The limits of `TTask`.
 const MIN_TIME: Duration = Duration::from_millis(1);
@@ -46,8 +47,8 @@ impl Policy {
         if self.max_attempts == Some(0) {
             return Err(format!("task {task} has 0 attempts; expected at least 1"));
         }
-        if let Some(slots) = self.slots.filter(|slots| !(1..=MAX_CONNECTIONS).contains(slots)) {
-            return Err(format!("task {task} has {slots} slots; expected 1 to {MAX_CONNECTIONS}"));
+        if let Some(slots) = self.slots.filter(|slots| !(1..=MAX_SLOTS).contains(slots)) {
+            return Err(format!("task {task} has {slots} slots; expected 1 to {MAX_SLOTS}"));
         }
         let times =
             [("retry_min", self.retry_min), ("retry_max", self.retry_max), ("timeout", self.timeout), ("expires", self.expires)];

@@ -75,7 +75,7 @@ impl<A> Task<A> {
         self
     }
 
-    /// Gives the task `count` slots (1 to 256) of its own in each worker. Its jobs run only in those, and no other job does.
+    /// Gives the task `count` slots (1 to 10,000) of its own in each worker. Its jobs run only in those, and no other job does.
     ///
     /// They are in addition to the worker's [`concurrency`](super::Worker::concurrency) and to its client's
     /// [limit on listeners](crate::HQueue::limit_listeners).

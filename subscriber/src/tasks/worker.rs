@@ -5,7 +5,6 @@ use std::num::NonZeroU16;
 use std::pin::pin;
 use std::sync::Arc;
 
-use hqueue_metadata::MAX_CONNECTIONS;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
@@ -16,7 +15,7 @@ use super::put::JobPut;
 use super::retry::Wait;
 use super::{Job, JobOptions, Task, TaskFuture, TaskResult, Tasks, schedules};
 use crate::Error;
-use crate::subscriber::Group;
+use crate::subscriber::{Group, MAX_SLOTS};
 
 /// Why [`Worker::run_supervised`] has ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -99,7 +98,7 @@ impl Worker {
         self
     }
 
-    /// Runs at most `count` jobs (1 to 256) at a time, apart from those of tasks with [slots](Task::slots) of their own. By default,
+    /// Runs at most `count` jobs (1 to 10,000) at a time, apart from those of tasks with [slots](Task::slots) of their own. By default,
     /// the subscriber's `connections` option decides.
     #[must_use]
     pub fn concurrency(self, count: u16) -> Self {
@@ -192,6 +191,6 @@ impl Worker {
 }
 
 fn check_concurrency(count: u16) -> Result<NonZeroU16, Error> {
-    let invalid = || Error::Invalid(format!("a concurrency of {count}: expected 1 to {MAX_CONNECTIONS}"));
-    NonZeroU16::new(count).filter(|count| count.get() <= MAX_CONNECTIONS).ok_or_else(invalid)
+    let invalid = || Error::Invalid(format!("a concurrency of {count}: expected 1 to {MAX_SLOTS}"));
+    NonZeroU16::new(count).filter(|count| count.get() <= MAX_SLOTS).ok_or_else(invalid)
 }

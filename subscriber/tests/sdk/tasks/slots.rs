@@ -65,8 +65,8 @@ async fn slots_are_a_limit_and_a_reservation_beside_the_limit_of_the_client() {
 #[test]
 fn a_number_of_slots_out_of_range_is_refused() {
     let handle = |count| Tasks::new("jobs").worker().handle(&REPORT.slots(count), |()| async { Ok(()) });
-    for count in [0, 257] {
-        assert_eq!(handle(count).unwrap_err(), Error::Invalid(format!("task report has {count} slots; expected 1 to 256")));
+    for count in [0, 10_001] {
+        assert_eq!(handle(count).unwrap_err(), Error::Invalid(format!("task report has {count} slots; expected 1 to 10000")));
     }
-    assert!(handle(256).is_ok());
+    assert!(handle(10_000).is_ok());
 }
