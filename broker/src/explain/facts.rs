@@ -24,6 +24,8 @@ pub(super) struct Facts {
     pub(super) knows_filters: bool,
     /// It is no longer stored, and the subscriber has had a filter.
     pub(super) may_be_unwanted: bool,
+    /// That the subscriber has consumed it does not show that its job has succeeded.
+    pub(super) acknowledges_without_success: bool,
     /// The subscriber's record asks for the partition.
     pub(super) reads_partition: bool,
     /// Why the stored history could not be read.
@@ -75,6 +77,7 @@ impl Facts {
             was_excluded: false,
             knows_filters: false,
             may_be_unwanted: false,
+            acknowledges_without_success: false,
             reads_partition: false,
             history_away: None,
             held: None,

@@ -15,6 +15,8 @@ use crate::wire::{to_i32, to_i64};
 
 /// Two copies of an error may have been cut at different points, but not before this one.
 const COMPARED_CHARS: usize = 60;
+/// The reason of a job that is known to have been consumed, but not to have succeeded.
+const ACKNOWLEDGED: &str = "acknowledged";
 
 /// In the order in which subscribers are chosen to stand for a message: the one that needs the most attention comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,7 +119,7 @@ impl JobOutcome {
         }
         // An error would make a job look failed when only its success is missing.
         outcome.error.take_if(|error| error.is_empty() || matches!(state, JobState::Succeeded | JobState::Unknown));
-        outcome.finished.take_if(|_| state == JobState::Unknown);
+        outcome.finished.take_if(|_| state == JobState::Unknown && reason != Some(ACKNOWLEDGED));
         outcome
     }
 
@@ -228,17 +230,22 @@ fn missing_source(facts: &Facts, verdict: &Verdict, state: JobState) -> Option<S
 
 fn state_of(facts: &Facts, verdict: &Verdict) -> (JobState, Option<&'static str>) {
     let unknown = (JobState::Unknown, Some(if facts.gone.is_some() { "gone" } else { "no_history" }));
+    let consumed =
+        if facts.acknowledges_without_success { (JobState::Unknown, Some(ACKNOWLEDGED)) } else { (JobState::Succeeded, None) };
     let skipped = |reason| (JobState::Skipped, Some(reason));
     match verdict {
         // A call may be known only by its range, and the message is no longer there to be compared with the filter.
         Verdict::Delivered { call, .. } if facts.may_be_unwanted && call.applies_to(facts.id) != Some(true) => unknown,
-        Verdict::Delivered { .. } | Verdict::Committed { .. } | Verdict::Redriven { .. } => (JobState::Succeeded, None),
+        Verdict::Delivered { call, .. } | Verdict::Redriven { call, .. } if call.acknowledged_error().is_some() => {
+            (JobState::Dead, Some("no_letter"))
+        }
+        Verdict::Delivered { .. } | Verdict::Committed { .. } | Verdict::Redriven { .. } => consumed,
         Verdict::InFlight(_) => (JobState::Running, None),
         Verdict::Waiting(wait) => of_waiting(facts, wait),
         Verdict::DeadLettered(_) | Verdict::LetterAway { .. } => (JobState::Dead, None),
         Verdict::LetterGone { .. } => (JobState::Dead, Some("letter_gone")),
         Verdict::LetterRemoved(letter) => match letter.removal {
-            Some(Removal::Accepted) => (JobState::Succeeded, None),
+            Some(Removal::Accepted) => consumed,
             Some(Removal::Dropped) => (JobState::Dead, Some("letter_gone")),
             None => unknown,
         },

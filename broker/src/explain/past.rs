@@ -26,6 +26,7 @@ impl Subject<'_> {
         let events = calls.of(self.partition, self.id, stored);
         let has_changed = events.iter().any(|event| matches!(event.what, What::Topics { .. }));
         facts.may_be_unwanted = self.message.is_none() && (filter.is_selective() || has_changed);
+        facts.acknowledges_without_success = subscription.reporter().is_celery();
         facts.knows_filters = calls.knows_filters_of(self.id);
         apply_filters(facts, events, &filter, |filter| self.message.is_none_or(|message| filter.selects(message)));
     }

@@ -190,6 +190,9 @@ fn result(id: MessageId, call: &Call) -> String {
 
 fn text(facts: &Facts, verdict: &Verdict, content: Content) -> String {
     match verdict {
+        Verdict::Delivered { at, call } | Verdict::Redriven { at, call } if call.acknowledged_error().is_some() => {
+            format!("failed on {} at {at}, and was acknowledged without a retry or a dead letter", call.endpoint)
+        }
         Verdict::Delivered { at, call } if call.is_redelivery => format!("delivered, then resent to {} at {at}", call.endpoint),
         Verdict::Delivered { at, call } => format!("delivered to {} at {at}, attempt {}", call.endpoint, call.attempt),
         Verdict::Committed { at } => format!("committed by a pull consumer at {at}"),

@@ -7,6 +7,8 @@ use super::trend::TaskTrend;
 #[derive(Debug, Default)]
 pub struct Findings {
     pub is_queue_disabled: bool,
+    /// Its failed jobs may leave neither a retry nor a dead letter.
+    pub acknowledges_failures: bool,
     pub excuse: Option<Excuse>,
     /// Why its events for `--notify` cannot be put.
     pub unsent_events: Option<String>,

@@ -25,7 +25,7 @@ pub(super) fn problems(status: &TSubscriptionStatus, findings: &Findings, mut wa
         let Some((topic, found)) = status.topic.as_ref().and_then(|topic| findings.tasks.get_key_value(topic)) else { continue };
         let task = Task { topic, status, found };
         let stored = waiting.extract_if(.., |problem| problem.topic == status.topic).next();
-        failing.extend(task.failing(has_retries, stored));
+        failing.extend(task.failing(has_retries, findings.acknowledges_failures, stored));
         hung.extend(task.hung());
         skipping.extend(task.skipping());
     }
@@ -54,7 +54,7 @@ impl Task<'_> {
         with_error(problem, self.status.last_error.as_deref(), self.status.last_error_time.clone())
     }
 
-    fn failing(&self, has_retries: bool, stored: Option<TProblem>) -> Option<TProblem> {
+    fn failing(&self, has_retries: bool, acknowledges_failures: bool, stored: Option<TProblem>) -> Option<TProblem> {
         let outcomes = self.found.trend.outcomes();
         let by_share = outcomes
             .is_failing()
@@ -71,9 +71,9 @@ impl Task<'_> {
         if has_retries || self.status.dead_letters > Some(0) {
             return Some(problem);
         }
-        // Its letters have been dealt with, or another broker stores and reports them.
+        // It gets no letters, they have been dealt with, or another broker stores and reports them.
         Severity::Notice.assign(&mut problem);
-        (self.status.dead > Some(0)).then_some(problem)
+        (acknowledges_failures || self.status.dead > Some(0)).then_some(problem)
     }
 
     /// A task with a timeout has said how long it may take, and fails after that.

@@ -17,6 +17,7 @@ impl Status<'_> {
         let endpoints = self.group().endpoints();
         Findings {
             is_queue_disabled: self.context.gate.is_disabled(),
+            acknowledges_failures: self.context.reporter.is_celery(),
             excuse: self.excuse(&endpoints),
             unsent_events: self.context.reporter.trouble.warning(),
             hung_workers: self.hung_workers(&endpoints),

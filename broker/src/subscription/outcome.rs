@@ -72,7 +72,9 @@ pub struct Exchange {
     pub accepted: Vec<AcceptedRequest>,
     /// The stack trace of the handler's failure.
     pub trace: Option<Box<str>>,
-    /// The topic of the first message that was not consumed.
+    /// The error of the last consumed message, if its job has failed and the worker wants no retry or dead letter.
+    pub acknowledged_error: Option<Box<str>>,
+    /// The topic of the message that has failed, or else of the first one that was not consumed.
     pub topic: Option<Box<str>>,
 }
 

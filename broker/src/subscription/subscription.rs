@@ -30,11 +30,10 @@ use crate::partition::TopicFilter;
 const RECORD_DELAY: Duration = Duration::from_secs(3);
 /// The subscriber that the task workers of every SDK and release use.
 pub const TASK_SUBSCRIBER: &str = "tasks";
-const CELERY_SUBSCRIBER: &str = "celery";
 
 /// Whether task or Celery workers use this subscriber. They would create it at the earliest message.
 pub fn is_for_workers(name: &str, record: &SubscriptionRecord) -> bool {
-    [TASK_SUBSCRIBER, CELERY_SUBSCRIBER].contains(&name) && record.addresses.is_empty()
+    [TASK_SUBSCRIBER, Reporter::CELERY_SUBSCRIBER].contains(&name) && record.addresses.is_empty()
 }
 
 #[derive(Debug)]
@@ -56,11 +55,6 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Celery also acknowledges tasks that it has not run yet, and those that it discards.
-    pub fn acknowledges_without_success(&self) -> bool {
-        self.reporter().name == CELERY_SUBSCRIBER
-    }
-
     #[must_use]
     pub fn new(broker: &BrokerParts, queue: QueueParts, name: &str, record: SubscriptionRecord, filter: TopicFilter) -> Self {
         let gate =
@@ -487,7 +481,7 @@ impl Subscription {
 
 /// Applies `--history`, which is on by default for jobs and webhooks.
 fn choose_history(reporter: &Reporter, record: &SubscriptionRecord) {
-    let has_jobs = reporter.tasks.is_enabled() || reporter.name == CELERY_SUBSCRIBER;
+    let has_jobs = reporter.tasks.is_enabled() || reporter.is_celery();
     let has_webhook = record.addresses.iter().any(|address| is_webhook(address));
     reporter.calls.set_keeps_history(record.options.keeps_history().unwrap_or(has_jobs || has_webhook));
 }

@@ -19,7 +19,7 @@ pub(super) struct TaskMetrics {
 impl TaskMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
-        registry.register("task_finished_jobs", "Jobs that succeeded", metrics.finished.clone());
+        registry.register("task_finished_jobs", "Jobs that were acknowledged without a failure", metrics.finished.clone());
         registry.register("task_failed_attempts", "Attempts that failed or timed out", metrics.failed.clone());
         registry.register("task_dead_jobs", "Jobs that became dead letters", metrics.dead.clone());
         registry.register("task_skipped_jobs", "Jobs that their task's policy has skipped", metrics.skipped.clone());

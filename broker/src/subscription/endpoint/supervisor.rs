@@ -71,6 +71,11 @@ impl Supervisor<'_> {
                     self.0.batch.exchange.trace = trace;
                     break Ok((outcome, acknowledged));
                 }
+                Ok(Ok(Report::AcknowledgedFailure { consumed, error, trace })) => {
+                    self.0.batch.exchange.acknowledged_error = Some(error);
+                    self.0.batch.exchange.trace = trace;
+                    break Ok((Outcome::Consumed(consumed), 0));
+                }
                 Ok(Ok(Report::Kept { consumed, kept })) => {
                     if consumed > 0 {
                         since = Instant::now();

@@ -65,6 +65,8 @@ impl Call {
             (Outcome::Rejected(_) | Outcome::Deferred { .. }, None) => (1, began, exchange.error_status),
             (_, None) => (messages, began, exchange.error_status),
         };
+        let failure = exchange.acknowledged_error.filter(|_| consumed_to.is_some()).map(|error| Outcome::Failed(error.into()));
+        let outcome = failure.as_ref().unwrap_or(outcome);
         let number = attempts.saturating_add(1);
         let batch_id = exchange.batch_id;
         let topic = exchange.topic;
@@ -143,6 +145,16 @@ impl Call {
     /// Whether the result applies to this message. Returns `None` if only the call's range is known.
     pub fn applies_to(&self, id: MessageId) -> Option<bool> {
         (!self.ids.is_empty()).then(|| self.ids.iter().any(|run| run.contains(&id)))
+    }
+
+    /// The error of a job that has failed, but that its worker has consumed all the same.
+    pub fn acknowledged_error(&self) -> Option<&str> {
+        self.consumed_to.and(self.result.error())
+    }
+
+    /// Whether `attempts` lists it among the successes.
+    pub(super) const fn is_delivered(&self) -> bool {
+        matches!(self.result, CallResult::Consumed)
     }
 
     /// Whether the consumer has asked to be called again, or has not started the messages.

@@ -102,7 +102,7 @@ impl Calls {
     /// `at` may be earlier than the entries before it, because the requests of a call are noted when it ends.
     pub fn note_at(&self, partition: i16, mut what: What, at: Moment) {
         match &mut what {
-            What::Call(call) if call.consumed_to.is_none() => self.note_failure(partition, call, at),
+            What::Call(call) if !call.is_delivered() => self.note_failure(partition, call, at),
             What::Buried { error, .. } => *error = short(error),
             _ => {}
         }
@@ -265,7 +265,7 @@ fn copy_to_store(what: &mut What) -> What {
 fn add_failure(events: &mut Vec<LogEntry>, attempt: Attempt) {
     let at = Moment(attempt.ended_ms);
     let same = events.iter_mut().find_map(|event| match &mut event.what {
-        What::Call(call) if event.at == at && call.consumed_to.is_none() => Some(call),
+        What::Call(call) if event.at == at && !call.is_delivered() => Some(call),
         _ => None,
     });
     if let Some(call) = same {

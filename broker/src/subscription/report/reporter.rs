@@ -66,6 +66,8 @@ pub struct Reporter {
 }
 
 impl Reporter {
+    pub const CELERY_SUBSCRIBER: &str = "celery";
+
     pub fn new(queue: String, name: String, calls: Calls) -> Self {
         Self {
             queue,
@@ -89,6 +91,11 @@ impl Reporter {
     /// Whether it is taken for a customer's endpoint, whose failures are not the operator's to repair.
     pub fn is_customer(&self) -> bool {
         self.trouble.is_enabled() && !self.tasks.is_enabled()
+    }
+
+    /// Celery also acknowledges tasks that have failed, were revoked or have not started yet.
+    pub fn is_celery(&self) -> bool {
+        self.name == Self::CELERY_SUBSCRIBER
     }
 
     pub fn log_missing(&self, partition: i16, after: MessageId, expired: u64, damaged: u64) {

@@ -15,13 +15,19 @@ pub enum Report {
     Kept { consumed: u32, kept: u32 },
     /// `acknowledged` messages were consumed before a failure.
     Ended { outcome: Outcome, acknowledged: u32, trace: Option<Box<str>> },
+    /// The last of the consumed messages has failed, but is finished all the same. The worker gives back the rest.
+    AcknowledgedFailure { consumed: u32, error: Box<str>, trace: Option<Box<str>> },
 }
 
 impl Report {
     pub(super) fn of(result: PushResult, sent: u32) -> Self {
         let PushResult { consumed, failure, reason, retry_after_ms, kept, trace, .. } = result;
         let ended = |outcome| Self::Ended { outcome, acknowledged: 0, trace: None };
+        let is_failure_acknowledged = kept == Some(0) && TPushFailure(failure) == TPushFailure::FAILED && !reason.is_empty();
         let consumed = match u32::try_from(consumed) {
+            Ok(consumed) if is_failure_acknowledged && (1..=sent).contains(&consumed) => {
+                return Self::AcknowledgedFailure { consumed, error: reason.into(), trace };
+            }
             Ok(count) if count == sent => return ended(Outcome::Consumed(sent)),
             Ok(count) if count < sent => count,
             _ => return ended(Outcome::Failed(format!("the subscriber reported {consumed} of {sent} messages as consumed"))),
@@ -83,6 +89,17 @@ mod tests {
         for odd in [-1, 11] {
             assert!(matches!(of(odd, 0), Report::Ended { outcome: Outcome::Failed(_), acknowledged: 0, .. }));
         }
+    }
+
+    #[test]
+    fn a_failure_is_acknowledged_only_if_nothing_is_kept() {
+        let of = |consumed, kept| {
+            Report::of(PushResult { consumed, kept, failure: 1, reason: "why".into(), ..Default::default() }, 10)
+        };
+        assert_eq!(of(3, Some(0)), Report::AcknowledgedFailure { consumed: 3, error: "why".into(), trace: None });
+        assert_eq!(of(10, Some(0)), Report::AcknowledgedFailure { consumed: 10, error: "why".into(), trace: None });
+        assert_eq!(of(0, Some(0)), ended(Outcome::GivenBack, 0));
+        assert_eq!(of(10, None), ended(Outcome::Consumed(10), 0));
     }
 
     #[test]

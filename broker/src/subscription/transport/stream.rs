@@ -157,6 +157,14 @@ impl Pusher {
                         }
                         return Ok((outcome, acknowledged));
                     }
+                    Report::AcknowledgedFailure { consumed, error, trace } => {
+                        if let Some(job) = job {
+                            let mut exchange = job.exchange.lock();
+                            exchange.acknowledged_error = Some(error);
+                            exchange.trace = trace;
+                        }
+                        return Ok((Outcome::Consumed(consumed), 0));
+                    }
                     kept @ Report::Kept { .. } => break Some(kept),
                 },
                 Some(Err(Lost { reason, was_sent: false, .. })) => return Err(Outcome::Unsent(format!("{address}: {reason}"))),

@@ -108,7 +108,11 @@ impl Account {
         if ending.how == How::Declined {
             reporter.tasks.count_unfinished(tally, jobs, (self.partition, call.first), outcome);
         } else {
-            reporter.tasks.count_finished(tally, jobs, is_partial);
+            if let Some(error) = call.acknowledged_error() {
+                reporter.tasks.count_unfinished(tally, jobs, (self.partition, call.first), &Outcome::Failed(error.to_owned()));
+            } else {
+                reporter.tasks.count_finished(tally, jobs, is_partial);
+            }
             // A message that is sent once more has been counted before.
             if !call.is_redelivery {
                 reporter.counters.delivered.fetch_add(ending.messages, Relaxed);

@@ -84,6 +84,7 @@ enum StoredResult {
     Refused,
     Failed,
     NoAnswer,
+    AcknowledgedFailure,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -166,6 +167,7 @@ impl<'a> Encoder<'a> {
             CallResult::Consumed => StoredResult::Consumed,
             CallResult::Busy(_) => StoredResult::Busy,
             CallResult::Refused(_) => StoredResult::Refused,
+            CallResult::Failed(_) if call.consumed_to.is_some() => StoredResult::AcknowledgedFailure,
             CallResult::Failed(_) => StoredResult::Failed,
             CallResult::NoAnswer(_) => StoredResult::NoAnswer,
         };
@@ -239,7 +241,7 @@ impl StoredCall<'_> {
             StoredResult::Consumed => CallResult::Consumed,
             StoredResult::Busy => CallResult::Busy(error),
             StoredResult::Refused => CallResult::Refused(error?),
-            StoredResult::Failed => CallResult::Failed(error?),
+            StoredResult::Failed | StoredResult::AcknowledgedFailure => CallResult::Failed(error?),
             StoredResult::NoAnswer => CallResult::NoAnswer(error?),
         };
         let details = self.details.map(|details| Details {
@@ -257,7 +259,7 @@ impl StoredCall<'_> {
             first: id_of(start.checked_add(self.first)?),
             last,
             gaps: Vec::new(),
-            consumed_to: (result == CallResult::Consumed).then_some(last),
+            consumed_to: matches!(self.result, StoredResult::Consumed | StoredResult::AcknowledgedFailure).then_some(last),
             endpoint: (*endpoints.get(self.endpoint)?).into(),
             attempt: self.attempt,
             result,

@@ -82,7 +82,7 @@ fn divide(entry: &LogEntry, add: &mut impl FnMut(Place, RangeInclusive<MessageId
                 divide_into_cells(run, ranges, add);
             }
             if call.details.is_some() {
-                add(Place::calls(call.consumed_to.is_some(), entry.at.0), call.first..=call.last);
+                add(Place::calls(call.is_delivered(), entry.at.0), call.first..=call.last);
             }
         }
         What::Buried { id, .. } => add(cell_of(*id).0, *id..=*id),
