@@ -9,7 +9,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 
-use super::place::{PEER_TIMEOUT, Place, ask_owner, not_keyed, wrong_state};
+use super::place::{PEER_TIMEOUT, Place, ask_owner, not_keyed};
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
