@@ -12,7 +12,7 @@ import (
 // A JobState is the broker's word for what has become of a job.
 type JobState string
 
-// docs/history.md describes each state.
+// docs/job-life.md describes each state.
 const (
 	JobScheduled JobState = "scheduled"
 	JobQueued    JobState = "queued"

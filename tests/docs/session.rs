@@ -20,6 +20,9 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// The exit code that Bash reports for a program without a handler for SIGTERM.
 const ENDED_BY_SIGTERM: i32 = 143;
 
+/// The programs that are too long to print on a page.
+const EXAMPLES: &str = "docs/examples";
+
 pub(crate) struct Session {
     folder: TempDir,
     port: u16,
@@ -40,7 +43,7 @@ impl Session {
         for name in ["idl", "clients", "README.md"] {
             symlink(root().join(name), folder.path().join(name)).expect("a link");
         }
-        let session = Self {
+        let mut session = Self {
             folder,
             port: free_port(),
             http: free_port(),
@@ -51,7 +54,17 @@ impl Session {
             goes_on: Vec::new(),
         };
         session.write_program();
+        session.copy_examples();
         session
+    }
+
+    /// Copies the example programs, with this session's ports.
+    fn copy_examples(&mut self) {
+        fs::create_dir_all(self.folder.path().join(EXAMPLES)).expect("a folder");
+        for entry in fs::read_dir(root().join(EXAMPLES)).expect("the examples") {
+            let name = format!("{EXAMPLES}/{}", entry.expect("an example").file_name().display());
+            self.save(&name, &fs::read_to_string(root().join(&name)).expect("it is text"));
+        }
     }
 
     /// `hqueue` in the `PATH`: a broker for which the document names no ports gets ours.

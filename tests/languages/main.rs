@@ -8,7 +8,7 @@
 mod checks;
 mod harness;
 mod manners;
-mod readme;
+mod manual;
 mod speed;
 mod table;
 mod webhook_python;

@@ -1,5 +1,5 @@
 // Package tasks runs typed background jobs on HQueue. A task is a name and an argument type, and a job is one stored call of it.
-// docs/jobs.md has the rules, which are the same in every SDK, so that one language can enqueue for another.
+// docs/job-rules.md has the rules, which are the same in every SDK, so that one language can enqueue for another.
 package tasks
 
 import (

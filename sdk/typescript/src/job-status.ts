@@ -7,7 +7,7 @@ import { dateOf } from "./put";
 import { resultOf } from "./wire/framing";
 import { Writer } from "./wire/writer";
 
-/** docs/history.md describes each state. */
+/** docs/job-life.md describes each state. */
 export type JobState = "scheduled" | "queued" | "running" | "retrying" | "succeeded" | "dead" | "skipped" | "unknown";
 
 export interface JobStatus {

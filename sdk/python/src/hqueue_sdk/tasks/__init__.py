@@ -1,4 +1,4 @@
-"""Background jobs as functions with JSON arguments. Start with `Tasks`. docs/jobs.md has the rules that all SDKs share."""
+"""Background jobs as functions with JSON arguments. Start with `Tasks`. docs/job-rules.md has the rules that all SDKs share."""
 
 from ._bulk import EnqueueManyError, FailedJob
 from ._listener import current_message

@@ -17,21 +17,23 @@ import java.util.stream.Collectors;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.function.ThrowingConsumer;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Compiles the examples of docs/java.md for Java 8, and runs them: the statements as one program, and then the test class. See also SpringBootTest. */
+/** Compiles the examples of the manual for Java 8, and runs them. See also SpringBootTest. */
 class ManualTest {
   @RegisterExtension
   final TestBroker broker = new TestBroker();
 
-  private static List<String> blocks(String language) throws Exception {
-    return Pattern.compile("(?s)```" + language + "\n(.*?)```").matcher(Files.readString(Path.of("../../docs/java.md"))).results()
+  private static List<String> blocks(String page, String language) throws Exception {
+    return Pattern.compile("(?s)```" + language + "\n(.*?)```").matcher(Files.readString(Path.of("../../docs", page))).results()
         .map(block -> block.group(1)).collect(Collectors.toCollection(ArrayList::new));
   }
 
+  /** Runs the statements as one program, and then the test class. */
   @Test
-  void theExamplesWork(@TempDir Path directory) throws Exception {
-    List<String> blocks = blocks("java");
+  void theExamplesWork(@TempDir Path directory) throws Throwable {
+    List<String> blocks = blocks("java.md", "java");
     Path test = Files.writeString(directory.resolve("OrdersTest.java"), blocks.remove(blocks.size() - 1));
     String imports = blocks.remove(0);
     Path mail = Files.writeString(directory.resolve("Mail.java"), blocks.remove(0));
@@ -43,22 +45,40 @@ class ManualTest {
         + "try (AutoCloseable broker = test.broker) { test.broker.start(); test.storesAnOrder(); } } }");
     assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "--release", "8", "-Xlint:-options", source.toString(), test.toString(),
         mail.toString(), signUps.toString()));
-    broker.run(blocks("sh").get(0).trim().substring("hqueue ".length()).split(" "));
+    broker.run(blocks("java.md", "sh").get(0).trim().substring("hqueue ".length()).split(" "));
+    String printed = outputOf(directory, loader -> {
+      loader.loadClass("Manual").getMethod("statements").invoke(null);
+      loader.loadClass("Manual").getMethod("test").invoke(null);
+    });
+    for (String line : List.of("stored as ", "cancelled true true", "billing order 18, attempt 1", "reporting order 18", "found order 18",
+        "fetched order 18", "ACTIVE with a lag of 0", "the job is queued", "reminder cancelled: true", "mailing a@example.com, attempt 1",
+        "enqueued 2", "duplicate: false", "recorded c@example.com", "mailing d@example.com")) {
+      assertTrue(printed.contains(line), printed);
+    }
+  }
+
+  @Test
+  void theProgramForTheOriginalApiWorks(@TempDir Path directory) throws Throwable {
+    Path source = Files.writeString(directory.resolve("Pages.java"), blocks("original.md", "java").get(0));
+    assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "--release", "8", "-Xlint:-options", source.toString()));
+    String create = blocks("original.md", "sh").stream().filter(block -> block.startsWith("hqueue create")).findAny().get();
+    broker.run(create.trim().substring("hqueue ".length()).split(" "));
+    String printed = outputOf(directory, loader -> loader.loadClass("Pages").getMethod("main", String[].class).invoke(null, (Object) new String[0]));
+    assertTrue(printed.contains("scanned page 1") && printed.contains("received page 1"), printed);
+  }
+
+  /** Runs classes from the directory against the test's broker, and returns what they print. */
+  private String outputOf(Path directory, ThrowingConsumer<ClassLoader> program) throws Throwable {
     ByteArrayOutputStream printed = new ByteArrayOutputStream();
     PrintStream standard = System.out;
     try (URLClassLoader loader = new URLClassLoader(new URL[] {directory.toUri().toURL()}, getClass().getClassLoader())) {
       System.setProperty("hqueue.connect", broker.getAddress());
       System.setOut(new PrintStream(printed, true));
-      loader.loadClass("Manual").getMethod("statements").invoke(null);
-      loader.loadClass("Manual").getMethod("test").invoke(null);
+      program.accept(loader);
     } finally {
       System.setOut(standard);
       System.clearProperty("hqueue.connect");
     }
-    for (String line : List.of("stored as ", "cancelled true true", "billing order 18, attempt 1", "reporting order 18", "found order 18",
-        "fetched order 18", "ACTIVE with a lag of 0", "the job is queued", "reminder cancelled: true", "mailing a@example.com, attempt 1",
-        "enqueued 2", "duplicate: false", "recorded c@example.com", "mailing d@example.com")) {
-      assertTrue(printed.toString().contains(line), printed.toString());
-    }
+    return printed.toString();
   }
 }

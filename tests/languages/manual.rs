@@ -1,4 +1,4 @@
-//! The consumer that stands in the README, as it stands there.
+//! Runs the Thrift consumer of `docs/consumers.md` as the page prints it.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -13,10 +13,10 @@ use crate::harness::{Program, example};
 /// Written into a fresh folder, with the library and what Thrift generates beside it, it prints what comes as it comes: nobody waits for a
 /// buffer to fill.
 #[test]
-fn the_consumer_of_the_readme_prints_at_once() {
+fn the_consumer_of_the_manual_prints_at_once() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let readme = fs::read_to_string(root.join("README.md")).unwrap();
-    let (_, code) = readme.split_once("```python\n").expect("Python in the README");
+    let page = fs::read_to_string(root.join("docs/consumers.md")).unwrap();
+    let (_, code) = page.split_once("```python\n").expect("Python on the page");
     let (code, _) = code.split_once("```").expect("its end");
     let port = free_port();
     assert!(code.contains("9500"), "{code}");
@@ -24,7 +24,7 @@ fn the_consumer_of_the_readme_prints_at_once() {
     // Installs the library and Thrift's compiler.
     drop(example("python", &["setup"]));
     std::os::unix::fs::symlink(root.join("idl"), folder.path().join("idl")).unwrap();
-    let generate = readme.lines().find(|line| line.starts_with("thrift ")).expect("the command that generates code");
+    let generate = page.lines().find(|line| line.starts_with("thrift ")).expect("the command that generates code");
     assert!(Command::new("bash").args(["-c", generate]).current_dir(folder.path()).status().unwrap().success());
     let consumer = folder.path().join("gen-py/consumer.py");
     fs::write(&consumer, code.replace("9500", &port.to_string())).unwrap();
@@ -34,11 +34,12 @@ fn the_consumer_of_the_readme_prints_at_once() {
     let (line, lines) = mpsc::channel();
     std::thread::spawn(move || BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|text| line.send(text)));
     let broker = Broker::start();
-    broker.create("q1", 1);
-    let add = readme.lines().find(|line| line.starts_with("hqueue add_subscriber q1 printer")).expect("the command that adds it");
+    broker.create("greetings", 1);
+    let add =
+        page.lines().find(|line| line.starts_with("hqueue add_subscriber greetings printer")).expect("the command that adds it");
     let add = add.replace("9500", &port.to_string());
     broker.run(&add.split_whitespace().skip(1).collect::<Vec<_>>()).text();
-    broker.run(&["put", "q1", "--topic", "greeting", "hello world"]).text();
+    broker.run(&["put", "greetings", "--topic", "greeting", "hello world"]).text();
     assert_eq!(lines.recv_timeout(PATIENCE).unwrap(), "0 b'greeting' b'hello world'");
 }
 

@@ -1,0 +1,132 @@
+import base64
+import hmac
+import json
+import secrets
+import sys
+import threading
+import time
+from collections.abc import Callable
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from queue import Queue
+from typing import Any
+from urllib.request import Request, urlopen
+
+QUEUES = "http://127.0.0.1:9191/api/v1/queues"
+OPTIONS = {
+    "destinations": "public",
+    "ordering": "none",
+    "retry-min": "5s",
+    "retry-max": "1h",
+    "max-attempts": "1000000",  # Only the age ends the retries.
+    "give-up-after": "3d",
+    "notify": "outages",
+    "notify-after": "15m",
+}
+# Never use these for real customers: "any" lets a URL reach your own network.
+LOCAL_OPTIONS = {"destinations": "any", "retry-min": "200ms", "notify-after": "1s"}
+
+def call(method: str, path: str, body: object = None) -> Any:
+    data = None if body is None else json.dumps(body).encode()
+    request = Request(f"{QUEUES}/{path}", data, {"Content-Type": "application/json"}, method=method)
+    with urlopen(request, timeout=60) as response:
+        return json.loads(response.read() or "null")
+
+def new_secret() -> str:
+    return "whsec_" + base64.b64encode(secrets.token_bytes(32)).decode()
+
+def add_endpoint(name: str, customer: str, url: str, event_types: list[str], secret: str) -> None:
+    call("POST", "events/subscribers", {
+        "name": name,
+        "addresses": [url],
+        "match": {"hq-key": customer},
+        "topics": event_types,
+        "secrets": [secret],
+        "options": OPTIONS,
+    })
+
+def send(customer: str, event_type: str, data: object) -> None:
+    message = {
+        "topic": event_type,
+        "value": {"type": event_type, "data": data},
+        "headers": {"content-type": "application/json"},
+    }
+    call("POST", "events/messages", {"key": customer, "messages": [message]})
+
+def attempts(name: str) -> list[dict[str, Any]]:
+    return list(call("GET", f"events/subscribers/{name}/attempts?limit=50")["attempts"])
+
+def replay_last_hour(name: str) -> None:
+    call("POST", f"events/subscribers/{name}/seek", {"position": "-1h", "keep_waiting": True})
+
+def sign_with(name: str, signing_secrets: list[str]) -> None:
+    call("PATCH", f"events/subscribers/{name}", {"secrets": signing_secrets})
+
+def poll_outages(handle: Callable[[str, dict[str, Any]], None]) -> None:
+    page = call("GET", "outages/subscribers/app/messages?wait=30s")
+    for message in page["messages"]:
+        handle(message["topic"], json.loads(message["value"]))
+    if page["messages"]:
+        position = {"partition": page["partition"], "next_id": page["next_id"]}
+        call("POST", "outages/subscribers/app/commit", position)
+
+class Customer(BaseHTTPRequestHandler):
+    secret = new_secret()
+    is_down = False
+    received: Queue[str] = Queue()
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers["content-length"]))
+        status = 502 if self.is_down else 204 if self.is_signed(body) else 401
+        self.send_response(status)
+        self.end_headers()
+        if status == 204:
+            self.received.put(body.decode())
+
+    def is_signed(self, body: bytes) -> bool:
+        key = base64.b64decode(self.secret.removeprefix("whsec_"))
+        signed = f"{self.headers['webhook-id']}.{self.headers['webhook-timestamp']}.".encode() + body
+        expected = "v1," + base64.b64encode(hmac.digest(key, signed, "sha256")).decode()
+        return any(hmac.compare_digest(expected, one) for one in self.headers["webhook-signature"].split())
+
+    def log_message(self, format: str, *args: object) -> None:
+        pass
+
+def write_to_customer(topic: str, event: dict[str, Any]) -> None:
+    print(f"{topic}: {event['subscriber']}")
+
+def demonstrate() -> None:
+    server = ThreadingHTTPServer(("127.0.0.1", 9508), Customer)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+
+    add_endpoint("acme-1", "acme", "http://127.0.0.1:9508/hook", ["invoice.paid"], Customer.secret)
+    send("globex", "invoice.paid", 1)
+    send("acme", "invoice.created", 2)
+    send("acme", "invoice.paid", 3)
+    print("received:", Customer.received.get(timeout=30))
+
+    while not attempts("acme-1"):
+        time.sleep(0.1)
+    for attempt in attempts("acme-1"):
+        print("attempt:", attempt["at"], attempt["outcome"], attempt.get("status"))
+
+    replay_last_hour("acme-1")
+    print("replayed:", Customer.received.get(timeout=30))
+
+    secret = new_secret()
+    sign_with("acme-1", [Customer.secret, secret])
+    Customer.secret = secret
+    sign_with("acme-1", [secret])
+    send("acme", "invoice.paid", 4)
+    print("with the new secret:", Customer.received.get(timeout=30))
+
+    Customer.is_down = True
+    send("acme", "invoice.paid", 5)
+    poll_outages(write_to_customer)
+    Customer.is_down = False
+    poll_outages(write_to_customer)
+    print("after the outage:", Customer.received.get(timeout=30))
+
+if __name__ == "__main__":
+    if "--local" in sys.argv:
+        OPTIONS.update(LOCAL_OPTIONS)
+    demonstrate()
