@@ -23,7 +23,7 @@ const PRINCIPALS: &[(&str, &str)] = &[
 const RULES: &[(&str, &str)] = &[
     ("monitor operator consumer mailer billing owner root", "getDefinition getBriefDefinition"),
     ("owner root", "applyDefinition"),
-    ("producer owner root", "publishNamed cancelNamed cancelDelayedJobs"),
+    ("producer owner root", "publishNamed publishNamedMany cancelNamed cancelDelayedJobs"),
     ("consumer mailer billing owner root", "findNamed"),
     ("outsider monitor operator producer consumer mailer billing owner root", "reorderReplies openChannels"),
     (
@@ -105,7 +105,7 @@ fn encode_parameter(parameter: &str) -> Vec<u8> {
         "map<string,string>" => vec![13, 0, id, 11, 11, 0, 0, 0, 0],
         "list<binary>" => vec![15, 0, id, 11, 0, 0, 0, 0],
         "list<i16>" => vec![15, 0, id, 6, 0, 0, 0, 0],
-        "list<TDeadLetterID>" | "list<TMessageID>" | "list<TPublishRequest>" => vec![15, 0, id, 12, 0, 0, 0, 0],
+        "list<TDeadLetterID>" | "list<TMessageID>" | "list<TPublishRequest>" | "list<TNaming>" => vec![15, 0, id, 12, 0, 0, 0, 0],
         "list<TMessage>" => messages(id),
         "TMessage" => structure(message()),
         "TPublishRequest" => structure(messages(1)),

@@ -26,6 +26,7 @@ mod dead_letter_traces;
 mod dead_letters;
 mod definitions;
 mod delayed;
+mod delayed_bulk;
 mod destinations;
 mod disk_full;
 mod durability;

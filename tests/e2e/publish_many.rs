@@ -3,6 +3,7 @@
 use hqueue_protocol::generated::{TErrorCode, TErrorReason, THQueueServiceSyncClient, TPublishOutcome, TPublishRequest};
 use hqueue_protocol::key::partition_of_key;
 use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;
+use hqueue_tests::delayed_bulk::words;
 use hqueue_tests::message::to_put;
 use hqueue_tests::{Broker, Dialect, refusal};
 
@@ -168,4 +169,20 @@ fn with_ordered_by_key_a_failure_stops_only_the_rest_of_its_key() {
     let mut stored = values(&broker, 0);
     stored.sort();
     assert_eq!(stored, ["a", "c", "keyless", "plain"]);
+}
+
+#[test]
+fn a_repeat_may_change_only_its_tracing_headers() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    for delay_ms in [None, Some(3_600_000)] {
+        let with_header = |name: &str| {
+            let mut message = to_put("t", "v");
+            message.headers = Some([(name.to_owned(), b"1".to_vec())].into());
+            TPublishRequest { messages: Some(vec![message]), idempotency_key: Some("i".into()), delay_ms, ..request(None, "") }
+        };
+        let requests = ["baggage", "sentry-trace", "X-B3-SpanId", "tenant"].map(with_header).to_vec();
+        let outcomes = broker.gateway().publish_many("q".into(), requests).unwrap();
+        assert_eq!(words(&outcomes), ["stored", "duplicate", "duplicate", "invalid"]);
+    }
 }

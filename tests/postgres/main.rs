@@ -7,6 +7,7 @@ mod cluster;
 mod compat;
 mod connecting;
 mod coordinator;
+mod delayed_bulk;
 mod disk_full;
 mod endpoints;
 mod features;

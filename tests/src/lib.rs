@@ -19,6 +19,7 @@ mod command;
 pub mod consumer;
 pub mod deferred;
 pub mod delayed;
+pub mod delayed_bulk;
 pub mod explained;
 pub mod figures;
 pub mod finished_job;

@@ -108,6 +108,8 @@ impl Feature {
     pub const RESUME_MESSAGE: Self = Self::new("resume --id", Release::V0_1_4);
     pub const INTERRUPT: Self = Self::new("skip --interrupt", Release::V0_1_4);
     pub const JOB_SELECTORS: Self = Self::new("this selection of jobs by topic or key", Release::V0_1_5);
+    pub const DELAYED_BATCHES: Self = Self::new("batches of delayed and named puts", Release::V0_1_5);
+    pub const TRACING_HEADERS: Self = Self::new("retries with other tracing headers", Release::V0_1_5);
     pub const NOTIFY_ON: Self = Self::new("the notify-on option", Release::V0_1_5);
 
     const fn new(name: &'static str, since: Release) -> Self {

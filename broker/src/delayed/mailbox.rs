@@ -7,6 +7,7 @@ use hqueue_json::JobSelector;
 use hqueue_storage::delayed::{
     Cancellation, DelayedPut, GROUP_BYTES, GROUP_PUTS, Handle, NewPut, PutKey, PutName, Scheduled, Totals,
 };
+use hqueue_storage::store::StoreError;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
@@ -15,6 +16,10 @@ use super::search::Matched;
 use crate::refusal::Refusal;
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
+
+pub(super) async fn answer<T>(result: oneshot::Receiver<Result<T, Refusal>>) -> Result<T, Refusal> {
+    result.await.unwrap_or_else(|_| Err(StoreError::Closed.into()))
+}
 
 /// The pending put of a name, with its stored messages if they were asked for.
 pub type Found = Option<(DelayedPut, Option<Bytes>)>;
@@ -82,7 +87,12 @@ impl Request {
     pub(super) fn fail(self, refusal: Refusal) {
         let refusal = refusal.not_stored();
         match self {
-            Self::Put { reply, .. } => drop(reply.send(Err(refusal))),
+            Self::Put { put, reply, .. } => {
+                if let Some(chain) = put.chain() {
+                    chain.fail();
+                }
+                drop(reply.send(Err(refusal)));
+            }
             Self::Name { reply, .. } => drop(reply.send(Err(refusal))),
             Self::Cancel(_, reply) => drop(reply.send(Err(refusal))),
             Self::Lookup(_, reply) => drop(reply.send(Err(refusal))),
@@ -119,12 +129,16 @@ struct State {
 
 impl Mailbox {
     /// A put is bounded by its reservation, and any other request by the caller that waits for it.
-    pub(super) fn push(&self, request: Request) {
+    pub(super) fn push(&self, new: Vec<Request>) {
         let requests = &mut self.state.lock().requests;
-        if requests.len() == requests.capacity() {
+        if requests.is_empty() {
+            *requests = new.into();
+            return;
+        }
+        if requests.len() + new.len() > requests.capacity() {
             requests.retain(Request::is_wanted);
         }
-        requests.push_back(request);
+        requests.extend(new);
     }
 
     /// Returns true if the caller has to start the releaser's task.
@@ -161,7 +175,7 @@ impl Mailbox {
     /// Returns the next group of requests, and whether the releaser has to forget what it knows.
     pub(super) fn begin_step(&self) -> (Vec<Request>, bool) {
         let mut state = self.state.lock();
-        let mut group = Vec::new();
+        let mut group = Vec::with_capacity(state.requests.len().min(GROUP_PUTS));
         let mut bytes = 0;
         while let Some(next) = state.requests.front() {
             bytes += next.byte_len();

@@ -11,6 +11,7 @@ mod context;
 mod history;
 mod listing;
 mod mailbox;
+mod put_group;
 mod releaser;
 mod scheduler;
 mod search;
@@ -18,5 +19,6 @@ mod search;
 mod tests;
 
 pub use mailbox::{Listed, NameAction};
+pub use put_group::{PutGroup, PutReply};
 pub use releaser::partitions_added;
 pub use scheduler::Scheduler;

@@ -143,7 +143,8 @@ impl Releaser {
             }
             return;
         }
-        let mut puts = Vec::new();
+        let mut puts = Vec::with_capacity(requests.len());
+        let mut put_replies = Vec::with_capacity(requests.len());
         let mut lookups = Vec::new();
         let mut cancellations = Vec::new();
         let mut named_cancellations = Vec::new();
@@ -153,7 +154,10 @@ impl Releaser {
                 continue;
             }
             match request {
-                Request::Put { put, reply, .. } => puts.push((put, reply)),
+                Request::Put { put, reply, .. } => {
+                    puts.push(put);
+                    put_replies.push(reply);
+                }
                 Request::Cancel(handle, reply) => cancellations.push((handle, reply)),
                 Request::Name { name, action: NameAction::Cancel, reply, .. } => named_cancellations.push((name, reply)),
                 Request::Name { name, action, reply, .. } => drop(reply.send(self.find(&name, action).await)),
@@ -166,9 +170,8 @@ impl Releaser {
             }
         }
         if !puts.is_empty() {
-            let (puts, replies) = puts.into_iter().unzip();
             let results = self.put(puts).await;
-            self.reply(replies, results);
+            self.reply(put_replies, results);
         }
         // A lookup must find the puts that arrived before it.
         for (key, reply) in lookups {
@@ -248,6 +251,7 @@ impl Releaser {
                 Refusal::new(TErrorCode::NO_SPACE, format!("queue {queue} is full: {rejection}; {usage}"))
             }
             Rejection::TooLarge(_) => Refusal::new(TErrorCode::TOO_LARGE, rejection),
+            Rejection::EarlierFailed => Refusal::busy(rejection).because(TErrorReason::EARLIER_FAILED),
             Rejection::NotPending => Refusal::not_found(rejection),
             _ => Refusal::invalid(rejection),
         };

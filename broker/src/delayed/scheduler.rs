@@ -9,8 +9,8 @@ use futures_util::{StreamExt, stream};
 use hqueue_json::JobSelector;
 use hqueue_protocol::names::QueueName;
 use hqueue_storage::HistoryTable;
-use hqueue_storage::delayed::{Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Recurrence, Scheduled};
-use hqueue_storage::store::{QueueSpec, QueueStore, StoreError};
+use hqueue_storage::delayed::{Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Scheduled};
+use hqueue_storage::store::{QueueSpec, QueueStore};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_util::sync::DropGuard;
@@ -18,16 +18,15 @@ use tokio_util::sync::DropGuard;
 use super::context::Context;
 use super::history::{PutHistory, number_of};
 use super::listing;
-use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Request};
+use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Request, answer};
+use super::put_group::PutGroup;
 use super::releaser::Releaser;
 use super::search::{self, Matched, Round};
 use crate::cluster::Ownership;
 use crate::memory::ReleaseBudget;
 use crate::refusal::Refusal;
 use crate::tasks::TaskScope;
-use crate::time::Moment;
 
-const MAX_DELAY_DAYS: i64 = 366;
 const CONCURRENT_PARTITIONS: usize = 16;
 const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
 /// How long a status waits for the totals of newly claimed partitions.
@@ -115,14 +114,14 @@ impl Scheduler {
         put: NewPut,
         among: Option<i16>,
     ) -> impl Future<Output = Result<Scheduled, Refusal>> + Send + use<> {
-        let due_ms = put.due_ms();
-        // An expression can match less often than once a year.
-        let is_allowed = matches!(put.recurrence(), Some(Recurrence::Cron { .. }))
-            || due_ms.saturating_sub(self.context.store.now().latest_ms) <= MAX_DELAY_DAYS * 86_400_000;
-        let stored = is_allowed.then(|| self.request(partition, |reply| Request::Put { put, among, reply }));
-        let too_late =
-            move || format!("a message can be delayed by at most a year ({MAX_DELAY_DAYS} days), not until {}", Moment(due_ms));
-        async move { answer(stored.ok_or_else(|| Refusal::invalid(too_late()))?).await }
+        answer(self.request(partition, |reply| Request::Put { put, among, reply }))
+    }
+
+    /// Like [`put`](Self::put) for each put of the group.
+    pub fn put_all(&self, group: PutGroup) {
+        for (partition, requests) in group.by_partition {
+            self.send(partition, requests);
+        }
     }
 
     /// Finds the put that was stored with an idempotency key.
@@ -313,16 +312,20 @@ impl Scheduler {
     }
 
     fn request<T>(&self, partition: i16, request: impl FnOnce(Reply<T>) -> Request) -> oneshot::Receiver<Result<T, Refusal>> {
-        let queue = &self.context.queue;
         let (reply, result) = oneshot::channel();
-        let request = request(reply);
+        self.send(partition, vec![request(reply)]);
+        result
+    }
+
+    fn send(&self, partition: i16, requests: Vec<Request>) {
         if let Some(slot) = self.slot(partition) {
-            slot.mailbox.push(request);
+            slot.mailbox.push(requests);
             self.wake(&slot);
         } else {
-            request.fail(Refusal::invalid(format!("queue {queue} cannot have delayed messages")));
+            for request in requests {
+                request.fail(Refusal::invalid(format!("queue {} cannot have delayed messages", self.context.queue)));
+            }
         }
-        result
     }
 
     fn slot(&self, partition: i16) -> Option<Slot> {
@@ -348,8 +351,4 @@ impl Scheduler {
             self.scope.spawn_until_abort(async move { releaser.lock().await.run().await });
         }
     }
-}
-
-async fn answer<T>(result: oneshot::Receiver<Result<T, Refusal>>) -> Result<T, Refusal> {
-    result.await.unwrap_or_else(|_| Err(StoreError::Closed.into()))
 }

@@ -9,7 +9,7 @@ use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutR
 use hqueue_protocol::rpc::{self, Method, RpcError};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture};
 use hqueue_protocol::stored::{
-    Naming, PublishOptions, PublishPart, PutError, PutShape, publish_many_result, put_result, queue_of_put,
+    Naming, PublishOptions, PublishOutcome, PublishPart, PutError, PutShape, publish_many_result, put_result, queue_of_put,
     read_publish_many_with_keys, read_publish_with_key, read_put,
 };
 use hqueue_protocol::wire::{Protocol, WireError};
@@ -145,13 +145,11 @@ pub(super) fn publish_named(producer: &Producer, caller: &Caller, call: &Call, m
         Err(error) => return reject_put(producer, caller, call, &error),
     };
     let read = |context| Ok((context, Naming::read(protocol, &call.args).map_err(Refusal::invalid)?));
-    let (context, mut naming) = match caller.authorize_put(request.queue).and_then(read) {
+    let (context, naming) = match caller.authorize_put(request.queue).and_then(read) {
         Ok(read) => read,
         Err(refusal) => return Box::pin(ready(failure(protocol, refusal))),
     };
-    // With a count, a client could choose the partition and so have a name pending twice.
-    naming.partitions.take_if(|_| context.origin == Origin::Client);
-    options.naming = Some(Box::new(naming));
+    set_naming(&mut options, naming, context.origin);
     let part = PublishPart::new(request.partition, options, Ok(request.batch));
     Box::pin(producer.publish(context, request.queue, part, None).map(move |result| match result {
         Ok(receipt) => put_success(protocol, &receipt.into()),
@@ -169,10 +167,49 @@ pub(super) fn publish_many(producer: &Producer, caller: &Caller, call: &Call, ma
         Ok(context) => context,
         Err(refusal) => return Box::pin(ready(failure(protocol, refusal))),
     };
-    Box::pin(producer.publish_many(context, queue, parts).map(move |result| match result {
+    Box::pin(producer.publish_many(context, queue, parts).map(move |result| many_reply(protocol, result)))
+}
+
+pub(super) fn publish_named_many(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
+    let protocol = call.protocol;
+    let (queue, mut parts) = match read_publish_many_with_keys(protocol, &call.args, max_message_bytes) {
+        Ok(request) => request,
+        Err(error) => return reject_put(producer, caller, call, &error),
+    };
+    let context = match caller.authorize_put(queue) {
+        Ok(context) => context,
+        Err(refusal) => return Box::pin(ready(failure(protocol, refusal))),
+    };
+    if let Err(refusal) = read_namings(call, &mut parts, context.origin) {
+        producer.count_rejected(context, queue);
+        return Box::pin(ready(failure(protocol, refusal)));
+    }
+    Box::pin(producer.publish_many(context, queue, parts).map(move |result| many_reply(protocol, result)))
+}
+
+fn read_namings(call: &Call, parts: &mut [PublishPart], origin: Origin) -> Result<(), Refusal> {
+    let namings = Naming::read_many(call.protocol, &call.args).map_err(Refusal::invalid)?;
+    if namings.len() != parts.len() {
+        return Err(Refusal::invalid("the lists of requests and of namings must have the same length"));
+    }
+    for (part, naming) in parts.iter_mut().zip(namings) {
+        set_naming(&mut part.options, naming, origin);
+        part.options.ordered_by_key = true;
+    }
+    Ok(())
+}
+
+fn set_naming(options: &mut PublishOptions, mut naming: Naming, origin: Origin) {
+    // With a count, a client could choose the partition and so have a name pending twice.
+    naming.partitions.take_if(|_| origin == Origin::Client);
+    options.naming = Some(Box::new(naming));
+}
+
+fn many_reply(protocol: Protocol, result: Result<Vec<PublishOutcome>, Refusal>) -> Reply {
+    match result {
         Ok(outcomes) => Reply::Result(vec![publish_many_result(protocol, &outcomes).into()]),
         Err(refusal) => failure(protocol, refusal),
-    }))
+    }
 }
 
 fn put_success(protocol: Protocol, result: &TPublishResult) -> Reply {

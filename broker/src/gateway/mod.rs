@@ -47,6 +47,9 @@ impl ThriftGateway {
             None if is::<rpc::Publish>(method) => codec::publish(producer, caller, call, self.max_message_bytes),
             None if is::<rpc::PublishMany>(method) => codec::publish_many(producer, caller, call, self.max_message_bytes),
             None if is::<rpc::PublishNamed>(method) => codec::publish_named(producer, caller, call, self.max_message_bytes),
+            None if is::<rpc::PublishNamedMany>(method) => {
+                codec::publish_named_many(producer, caller, call, self.max_message_bytes)
+            }
             None => self.dispatch_command(caller, method, call),
         }
     }
@@ -94,6 +97,7 @@ fn is_put(method: &[u8]) -> bool {
         || is::<rpc::Publish>(method)
         || is::<rpc::PublishMany>(method)
         || is::<rpc::PublishNamed>(method)
+        || is::<rpc::PublishNamedMany>(method)
 }
 
 fn is<M: Method>(method: &[u8]) -> bool {

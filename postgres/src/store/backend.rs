@@ -92,7 +92,7 @@ impl Backend for PostgresBackend {
     }
 
     fn delay_table(&self, owned: &Arc<Owned>) -> Option<Arc<dyn DelayTable>> {
-        Some(Arc::new(DelayedRows { queue: Arc::clone(&self.queue), owned: Arc::clone(owned) }))
+        Some(Arc::new(DelayedRows::new(Arc::clone(&self.queue), Arc::clone(owned))))
     }
 
     fn history_table(&self, owned: &Arc<Owned>) -> Option<Arc<dyn HistoryTable>> {

@@ -51,6 +51,8 @@ pub(super) struct Bytea(pub(super) Bytes);
 
 impl ToSql for Bytea {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Failure> {
+        // The rest of the message follows, and should not cause a large value to be copied again.
+        out.reserve(self.0.len() + 512);
         out.extend_from_slice(&self.0);
         Ok(IsNull::No)
     }

@@ -1,5 +1,6 @@
-//! Delayed messages: the rows of all queues are in the table `delayed`. [`rows`] has the fenced write.
+//! Delayed messages: the rows of all queues are in the table `delayed`. [`fence`] has the fenced write.
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -8,8 +9,9 @@ use futures_util::future::BoxFuture;
 use hqueue_storage::delayed::{Change, DelayTable, Row};
 use hqueue_storage::store::{IdRuns, StoreError};
 
-use super::columns::signed;
-use super::fence::{DELAYED_BITS, Fence};
+use super::columns::{Bytea, signed};
+use super::fence::{self, DELAYED_BITS, Fence, FencedWrite};
+use super::gather::Gather;
 use super::owner::{Owned, with_owner};
 use super::pool::{Parameters, Role};
 use super::queue::Queue;
@@ -26,13 +28,78 @@ const WRITING: &str = "writing delayed messages to PostgreSQL";
 const HAS_SAME_OWNER: &str =
     "partition = ANY(ARRAY(SELECT partition FROM owners WHERE queue = $1 AND owner = ANY($4) ORDER BY partition FOR SHARE))";
 
+/// A partition, and the keys to read from it.
+type Lookup = (i16, Vec<Bytes>);
+type Values = Vec<Option<Bytes>>;
+
 #[derive(Debug)]
 pub(super) struct DelayedRows {
-    pub(super) queue: Arc<Queue>,
-    pub(super) owned: Arc<Owned>,
+    queue: Arc<Queue>,
+    owned: Arc<Owned>,
+    lookups: Gather<Lookup, Values>,
+    writes: Gather<FencedWrite, bool>,
+    /// Kept apart, so that a release does not fail with a put for which the disk has no room.
+    growing_writes: Gather<FencedWrite, bool>,
 }
 
 impl DelayedRows {
+    pub(super) const fn new(queue: Arc<Queue>, owned: Arc<Owned>) -> Self {
+        Self { queue, owned, lookups: Gather::new(READING), writes: Gather::new(WRITING), growing_writes: Gather::new(WRITING) }
+    }
+
+    async fn look_up_all(&self, lookups: Vec<Lookup>) -> Result<Vec<Values>, StoreError> {
+        // The `LIMIT` makes each key a probe of the index, whatever the planner believes about the size of the table.
+        const SQL: &str = "
+            SELECT number, value FROM unnest($2::int2[], $3::bytea[]) WITH ORDINALITY AS w (partition, key, number),
+            LATERAL (SELECT value FROM delayed WHERE queue = $1 AND partition = w.partition AND key = w.key LIMIT 1) d";
+        let mut counts = Vec::new();
+        let mut partitions = Vec::new();
+        let mut wanted = Vec::new();
+        for (partition, keys) in lookups {
+            counts.push(keys.len());
+            wanted.extend(keys.into_iter().map(Bytea));
+            partitions.resize(wanted.len(), partition);
+        }
+        let parameters: Parameters<'_> = &[&self.queue.table.key, &partitions, &wanted];
+        let rows = self.queue.client().query(Role::Read, SQL, parameters).await.map_err(failed(READING))?;
+        let mut found: HashMap<i64, Bytes> =
+            rows.into_iter().map(|row| (row.get(0), Bytes::copy_from_slice(row.get(1)))).collect();
+        let mut values = (1..=signed(wanted.len())).map(|number| found.remove(&number));
+        Ok(counts.into_iter().map(|count| values.by_ref().take(count).collect()).collect())
+    }
+
+    async fn write_with(
+        &self,
+        others: &Gather<FencedWrite, bool>,
+        partition: i16,
+        mut changes: Vec<Change>,
+    ) -> Result<(), StoreError> {
+        self.check_open()?;
+        let (owner, token, is_check_due) = self.owned.with(partition, |held| {
+            let state = &mut held.state;
+            (state.id, state.delay_token, state.state_row.place(state.delay_token, &mut changes))
+        })?;
+        let bytes = changes.iter().map(Change::encoded_len).sum();
+        let fence = Fence { partition, owner, bits: DELAYED_BITS, token, server: None };
+        let write = others.submit(partition, bytes, (fence, changes), |writes| self.write_all(writes));
+        let check = async {
+            if is_check_due
+                && let Ok(answer) = self.queue.client().attempt(Role::Write, HORIZON, &[]).await
+                && let Some(row) = answer.rows.first()
+            {
+                with_owner(&self.owned, partition, owner, |held| held.state.state_row.observe(row.get(0), row.get(1)));
+            }
+        };
+        let (is_applied, ()) = tokio::join!(write, check);
+        if is_applied? { Ok(()) } else { Err(fenced(partition)) }
+    }
+
+    async fn write_all(&self, writes: Vec<FencedWrite>) -> Result<Vec<bool>, StoreError> {
+        let bytes = writes.iter().flat_map(|(_, changes)| changes).map(Change::encoded_len).sum();
+        let table = &self.queue.table;
+        fence::write(self.queue.client().transferring(bytes), table, &table.key, writes).await.map_err(failed(WRITING))
+    }
+
     fn check_open(&self) -> Result<(), StoreError> {
         if self.owned.is_closed() { Err(StoreError::Closed) } else { Ok(()) }
     }
@@ -89,27 +156,20 @@ impl DelayTable for DelayedRows {
         })
     }
 
-    fn write(&self, partition: i16, mut changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
+    fn get_many(&self, partition: i16, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Values, StoreError>> {
         Box::pin(async move {
             self.check_open()?;
-            let (owner, token, is_check_due) = self.owned.with(partition, |held| {
-                let state = &mut held.state;
-                (state.id, state.delay_token, state.state_row.place(state.delay_token, &mut changes))
-            })?;
-            let client = self.queue.client().transferring(changes.iter().map(Change::encoded_len).sum());
-            let fence = Fence { partition, owner, bits: DELAYED_BITS, token, server: None };
-            let check = async {
-                if is_check_due
-                    && let Ok(answer) = self.queue.client().attempt(Role::Write, HORIZON, &[]).await
-                    && let Some(row) = answer.rows.first()
-                {
-                    with_owner(&self.owned, partition, owner, |held| held.state.state_row.observe(row.get(0), row.get(1)));
-                }
-            };
-            let (written, ()) =
-                tokio::join!(fence.write(client, &self.queue.table, &self.queue.table.key, changes, WRITING), check);
-            written
+            let bytes = keys.iter().map(Bytes::len).sum();
+            self.lookups.submit(partition, bytes, (partition, keys), |lookups| self.look_up_all(lookups)).await
         })
+    }
+
+    fn write(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(self.write_with(&self.writes, partition, changes))
+    }
+
+    fn write_growing(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(self.write_with(&self.growing_writes, partition, changes))
     }
 
     fn clear(&self) -> BoxFuture<'_, Result<(), StoreError>> {

@@ -6,6 +6,7 @@ mod count;
 mod delayed;
 mod expiry;
 mod fence;
+mod gather;
 mod health;
 mod history;
 mod insert;

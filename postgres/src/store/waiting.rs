@@ -14,7 +14,7 @@ use hqueue_storage::store::{IdRuns, StoreError};
 use uuid::Uuid;
 
 use super::columns::signed;
-use super::fence::{DELAYED_BITS, Fence, IS_OURS, WAITING_BITS};
+use super::fence::{self, DELAYED_BITS, Fence, IS_OURS, WAITING_BITS};
 use super::owner::{Owned, each_owned, with_owner};
 use super::pool::{Parameters, Pool, Role};
 use super::queue::Queue;
@@ -120,7 +120,10 @@ impl DelayTable for WaitingRows {
         Box::pin(async move {
             let client = self.queue.client().transferring(changes.iter().map(Change::encoded_len).sum());
             let client = if changes.len() > MAX_GROUPED_CHANGES { client.alone() } else { client };
-            self.fence(partition)?.write(client, &self.queue.table, &self.queue.table.waiting_key(), changes, WRITING).await
+            let table = &self.queue.table;
+            let writes = vec![(self.fence(partition)?, changes)];
+            let applied = fence::write(client, table, &table.waiting_key(), writes).await.map_err(failed(WRITING))?;
+            if applied == [true] { Ok(()) } else { Err(fenced(partition)) }
         })
     }
 

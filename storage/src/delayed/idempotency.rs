@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 
 use super::handle::Handle;
 use super::rows::{NEVER, Rows, Update, get_position, put_position};
@@ -19,13 +19,20 @@ const VALUE_BYTES: usize = 32;
 pub struct PutKey {
     hash: u128,
     content: u64,
+    other_contents: [u64; 2],
     expires_ms: i64,
 }
 
 impl PutKey {
     #[must_use]
     pub const fn new(key_hash: u128, content_hash: u64, expires_ms: i64) -> Self {
-        Self { hash: key_hash, content: content_hash, expires_ms }
+        Self { hash: key_hash, content: content_hash, other_contents: [content_hash; 2], expires_ms }
+    }
+
+    /// Adds the hashes that other releases store for the same content. An earlier put with one of them is a duplicate too.
+    #[must_use]
+    pub const fn also_matching(self, other_contents: [u64; 2]) -> Self {
+        Self { other_contents, ..self }
     }
 }
 
@@ -36,7 +43,7 @@ pub(super) struct KnownKeys(HashMap<u128, (PutKey, Handle)>);
 impl KnownKeys {
     pub(super) async fn read(rows: &Rows, keys: Vec<PutKey>) -> Result<Self, StoreError> {
         let values = rows.get_many(keys.iter().map(|key| by_hash(key.hash)).collect()).await?;
-        let mut known = HashMap::new();
+        let mut known = HashMap::with_capacity(keys.len());
         for (PutKey { hash, .. }, value) in keys.into_iter().zip(values) {
             if let Some(value) = value {
                 known.insert(hash, decode(rows.partition(), hash, &value).ok_or_else(|| rows.damaged())?);
@@ -48,18 +55,23 @@ impl KnownKeys {
     /// The earlier put with this key, and whether its content is the same.
     pub(super) fn find(&self, key: PutKey, now_ms: i64) -> Option<(Handle, bool)> {
         let (earlier, handle) = self.0.get(&key.hash)?;
-        (earlier.expires_ms >= now_ms).then_some((*handle, earlier.content == key.content))
+        let is_same = earlier.content == key.content || key.other_contents.contains(&earlier.content);
+        (earlier.expires_ms >= now_ms).then_some((*handle, is_same))
     }
 
     pub(super) fn insert(&mut self, key: PutKey, handle: Handle, now_ms: i64, update: &mut Update) {
         let key = PutKey { expires_ms: key.expires_ms.max(now_ms), ..key };
-        if let Some((expired, _)) = self.0.insert(key.hash, (key, handle)) {
+        let earlier = self.0.insert(key.hash, (key, handle));
+        let is_new = earlier.is_none();
+        if let Some((expired, _)) = earlier {
             update.changes.push(Change::delete(by_expiry(expired.expires_ms, key.hash), 0));
         }
-        let mut value = [key.content.to_be_bytes(), key.expires_ms.to_be_bytes()].concat();
+        let mut value = Vec::with_capacity(VALUE_BYTES);
+        value.put_u64(key.content);
+        value.put_i64(key.expires_ms);
         put_position(&mut value, handle);
-        update.changes.push(Change::put(by_hash(key.hash), value));
-        update.changes.push(Change::put(by_expiry(key.expires_ms, key.hash), Bytes::new()));
+        update.changes.push(Change { is_new, ..Change::put(by_hash(key.hash), value) });
+        update.changes.push(Change { is_new, ..Change::put(by_expiry(key.expires_ms, key.hash), Bytes::new()) });
         update.state.key_expiry_ms = update.state.key_expiry_ms.min(key.expires_ms);
     }
 }

@@ -6,12 +6,15 @@ use super::entry::{DelayedPut, Kind, Label, to_u32};
 use super::handle::Handle;
 use super::idempotency::KnownKeys;
 use super::name::PutName;
-use super::put::{MAX_PUT_BYTES, NewPut, Rejection, Scheduled};
+use super::put::{MAX_PUT_BYTES, NewPut, PutChain, Rejection, Scheduled};
 use super::recurrence::Start;
 use super::review::tentative_time;
 use super::rows::{Rows, State, Update};
 use super::stamp::stamp;
 use crate::store::StoreError;
+
+/// The body, the entry, and the two rows of an idempotency key.
+const ROWS_PER_PUT: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Intake {
@@ -40,12 +43,22 @@ impl Intake {
         }
         let found = rows.named(&wanted).await?;
         let names = found.into_iter().flatten().filter_map(|put| Some((put.name()?.clone(), put))).collect();
-        Ok(Self { update: Update::of(state), keys, names, now_ms, key_time_ms })
+        let mut update = Update::of(state);
+        update.changes.reserve(puts.len() * ROWS_PER_PUT + 1);
+        Ok(Self { update, keys, names, now_ms, key_time_ms })
     }
 
     /// A put that is rejected or a duplicate changes nothing. `admit` is asked for the bytes by which the pending ones grow.
-    pub(super) fn add(&mut self, put: NewPut, admit: &mut impl FnMut(u64) -> bool) -> Result<Scheduled, Rejection> {
-        let NewPut { due_ms, batch, key, period, declared_ms, mut label, keeps_pending, needs_pending } = put;
+    pub(super) fn add(&mut self, mut put: NewPut, admit: &mut impl FnMut(u64) -> bool) -> Result<Scheduled, Rejection> {
+        let chain = put.chain.take();
+        if chain.as_ref().is_some_and(PutChain::has_failed) {
+            return Err(Rejection::EarlierFailed);
+        }
+        self.decide(put, admit).inspect_err(|_| chain.iter().for_each(PutChain::fail))
+    }
+
+    fn decide(&mut self, put: NewPut, admit: &mut impl FnMut(u64) -> bool) -> Result<Scheduled, Rejection> {
+        let NewPut { due_ms, batch, key, period, declared_ms, mut label, keeps_pending, needs_pending, .. } = put;
         if let Some(earlier) = key.and_then(|key| self.keys.find(key, self.key_time_ms)) {
             return repeat_of(earlier);
         }
@@ -78,7 +91,7 @@ impl Intake {
             self.update.remove(pending);
         }
         let put = DelayedPut { handle, messages: to_u32(batch.count()), bytes: to_u32(body.len()), topic, kind, label };
-        self.update.insert(&put, body);
+        self.update.insert_new(&put, body);
         if let Some(key) = key {
             self.keys.insert(key, handle, self.now_ms, &mut self.update);
         }

@@ -31,7 +31,7 @@ pub use entry::DelayedPut;
 pub use handle::{Handle, InvalidHandle};
 pub use idempotency::PutKey;
 pub use name::PutName;
-pub use put::{Cancellation, MAX_PUT_BYTES, NewPut, Rejection, Scheduled};
+pub use put::{Cancellation, MAX_PUT_BYTES, NewPut, PutChain, Rejection, Scheduled};
 pub(crate) use rebuild::entry_of_body;
 pub use recurrence::{BadRecurrence, Recurrence, Start};
 pub use rows::Totals;

@@ -1,5 +1,8 @@
 //! The requests that a schedule takes, and their results.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use hqueue_protocol::stored::PutBatch;
 
 use super::entry::{Label, Timing};
@@ -15,6 +18,21 @@ pub const MAX_PUT_BYTES: usize = 6 << 20;
 /// What the headers of a named put add to a message at most, apart from the name.
 pub(super) const NAMED_HEADER_BYTES: usize = 128;
 
+/// Links puts of one partition, so that none is stored after an earlier one has failed. They may be written in different groups.
+#[derive(Clone, Debug, Default)]
+pub struct PutChain(Arc<AtomicBool>);
+
+impl PutChain {
+    /// Rejects the remaining puts with [`Rejection::EarlierFailed`].
+    pub fn fail(&self) {
+        self.0.store(true, Relaxed);
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.0.load(Relaxed)
+    }
+}
+
 /// A put to be scheduled.
 #[derive(Debug)]
 pub struct NewPut {
@@ -28,13 +46,24 @@ pub struct NewPut {
     pub(super) label: Option<Box<Label>>,
     pub(super) keeps_pending: bool,
     pub(super) needs_pending: bool,
+    pub(super) chain: Option<PutChain>,
 }
 
 impl NewPut {
     /// A time in the past means now.
     #[must_use]
     pub const fn new(due_ms: i64, batch: PutBatch, key: Option<PutKey>) -> Self {
-        Self { due_ms, batch, key, period: None, declared_ms: 0, label: None, keeps_pending: false, needs_pending: false }
+        Self {
+            due_ms,
+            batch,
+            key,
+            period: None,
+            declared_ms: 0,
+            label: None,
+            keeps_pending: false,
+            needs_pending: false,
+            chain: None,
+        }
     }
 
     /// A put that is due after a delay. It waits for that long even if the clock jumps.
@@ -74,6 +103,17 @@ impl NewPut {
     #[must_use]
     pub fn need_pending(self, needs_pending: bool) -> Self {
         Self { needs_pending, ..self }
+    }
+
+    /// Makes the put the next one of a chain.
+    #[must_use]
+    pub fn in_chain(self, chain: Option<PutChain>) -> Self {
+        Self { chain, ..self }
+    }
+
+    #[must_use]
+    pub const fn chain(&self) -> Option<&PutChain> {
+        self.chain.as_ref()
     }
 
     #[must_use]
@@ -122,6 +162,8 @@ pub enum Rejection {
     NotOneMessage,
     #[error("no put with this name is pending")]
     NotPending,
+    #[error("not stored, because an earlier request for its partition failed")]
+    EarlierFailed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -169,6 +169,16 @@ impl Update {
         self.changes.push(Change::put(key(BODY, put.handle), body));
     }
 
+    /// Like [`insert`](Self::insert), for a put that has the [next handle](Self::next_handle).
+    pub(super) fn insert_new(&mut self, put: &DelayedPut, body: Vec<u8>) {
+        let first = self.changes.len();
+        self.insert(put, body);
+        for change in self.changes.iter_mut().skip(first) {
+            // The keys of all other rows contain the handle.
+            change.is_new = change.key.first() != Some(&NAME_ROW);
+        }
+    }
+
     /// Counts a put, and writes all of its rows but the body.
     pub(super) fn insert_entry(&mut self, put: &DelayedPut) {
         let state = &mut self.state;
@@ -370,7 +380,8 @@ impl Rows {
 }
 
 fn key(kind: u8, handle: Handle) -> Bytes {
-    let mut key = vec![kind];
+    let mut key = Vec::with_capacity(1 + POSITION_BYTES);
+    key.push(kind);
     put_position(&mut key, handle);
     key.into()
 }

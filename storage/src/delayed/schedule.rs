@@ -17,7 +17,7 @@ use super::idempotency::{self, KnownKeys, PutKey};
 use super::intake::{Intake, repeat_of};
 use super::name::PutName;
 use super::origins::Origins;
-use super::put::{Cancellation, NewPut, Rejection, Scheduled};
+use super::put::{Cancellation, NewPut, PutChain, Rejection, Scheduled};
 use super::rebuild;
 use super::release_order::ReleaseOrder;
 use super::renewal::Renewals;
@@ -182,6 +182,16 @@ impl Schedule {
 
     /// Stores a group within [`GROUP_PUTS`] and [`GROUP_BYTES`] in one write. `admit` is asked for room for each new put.
     pub async fn put(
+        &mut self,
+        puts: Vec<NewPut>,
+        now_ms: i64,
+        admit: impl FnMut(u64) -> bool + Send,
+    ) -> Result<Vec<Result<Scheduled, Rejection>>, StoreError> {
+        let chains: Vec<_> = puts.iter().filter_map(|put| put.chain.clone()).collect();
+        self.write_group(puts, now_ms, admit).await.inspect_err(|_| chains.iter().for_each(PutChain::fail))
+    }
+
+    async fn write_group(
         &mut self,
         puts: Vec<NewPut>,
         now_ms: i64,

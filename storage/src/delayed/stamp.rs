@@ -1,6 +1,7 @@
 //! The headers of a delayed message. One identifies it in its partition, and shows how far an interrupted release got.
 
 use std::collections::HashSet;
+use std::fmt::Write;
 
 use hqueue_protocol::stored::{DUE_HEADER, NAME_HEADER, PREFIX_LEN, StoredMessage};
 use hqueue_protocol::wire::binary::{Binary, read_bytes};
@@ -15,6 +16,8 @@ use crate::store::{Cursor, QueueStore, StoreError};
 /// Its value is `HANDLE.N`, where N counts the messages of the put from 0.
 pub const HEADER: &str = "hq-delayed";
 
+/// A handle, a dot and seven digits.
+const STAMP_BYTES: usize = 40;
 const HEADERS_FIELD: i16 = 5;
 pub(super) const READ_BYTES: usize = 1 << 20;
 
@@ -41,10 +44,14 @@ pub(super) fn stamp<'a>(
     }
     let growth = 64 + label.map_or(0, |label| NAMED_HEADER_BYTES + label.name.name().len());
     let mut out = Vec::new();
+    let mut stamp = String::with_capacity(STAMP_BYTES);
     for (index, message) in messages.enumerate() {
         let raw = message?.raw;
         out.reserve(raw.len() + growth);
-        write_with_headers(&mut out, raw, format!("{handle}.{index}").as_bytes(), &edits)?;
+        stamp.clear();
+        // Writing to a string cannot fail.
+        let _ = write!(stamp, "{handle}.{index}");
+        write_with_headers(&mut out, raw, stamp.as_bytes(), &edits)?;
         // The caller rejects such a put, and a long name would let it grow to many times the size of its request.
         if out.len() > MAX_PUT_BYTES && label.is_some() {
             break;

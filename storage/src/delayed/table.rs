@@ -77,19 +77,25 @@ pub enum Value {
 pub struct Change {
     pub key: Bytes,
     pub value: Value,
+    /// The row is known not to exist, which can spare a table the search for it. This is not encoded.
+    pub is_new: bool,
 }
 
 impl Change {
     pub(crate) const OVERHEAD: usize = 6;
 
+    pub(crate) const fn of(key: Bytes, value: Value) -> Self {
+        Self { key, value, is_new: false }
+    }
+
     pub fn put(key: Bytes, value: impl Into<Bytes>) -> Self {
-        Self { key, value: Value::Present(value.into()) }
+        Self::of(key, Value::Present(value.into()))
     }
 
     #[must_use]
     pub fn delete(key: Bytes, value_len: usize) -> Self {
         let freed = u32::try_from(Self::OVERHEAD + key.len() + value_len).unwrap_or(u32::MAX);
-        Self { key, value: Value::Deleted { freed } }
+        Self::of(key, Value::Deleted { freed })
     }
 
     #[must_use]
@@ -98,7 +104,13 @@ impl Change {
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.put_u8(u8::try_from(self.key.len()).unwrap_or(u8::MAX));
+        self.encode_under(&[], out);
+    }
+
+    /// Encodes the change as if its key began with `prefix`.
+    pub(crate) fn encode_under(&self, prefix: &[u8], out: &mut Vec<u8>) {
+        out.put_u8(u8::try_from(prefix.len() + self.key.len()).unwrap_or(u8::MAX));
+        out.put_slice(prefix);
         out.put_slice(&self.key);
         match &self.value {
             Value::Present(value) => {
@@ -133,7 +145,7 @@ impl Change {
             (1, len) => Value::Present(take(bytes, len as usize)?),
             _ => return None,
         };
-        Some(Self { key, value })
+        Some(Self::of(key, value))
     }
 
     /// The key and the encoded length of the change that begins here. Its value need not follow.

@@ -80,7 +80,7 @@ impl DelayTable for MemoryTable {
             let mut all = self.stored.0.lock();
             let stored = all.get_mut(&partition).filter(|stored| Some(stored.token) == token);
             let stored = stored.ok_or(StoreError::NotHeld { partition, reason: "its token has changed" })?;
-            for Change { key, value } in changes {
+            for Change { key, value, .. } in changes {
                 match value {
                     Value::Present(value) => stored.rows.insert(key, value),
                     Value::Deleted { .. } => stored.rows.remove(&key),

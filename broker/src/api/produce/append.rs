@@ -6,18 +6,21 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
-use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
+use hqueue_protocol::generated::{TErrorReason, TPublishResult, TPutResult};
 use hqueue_protocol::stored::{PublishOptions, PutBatch};
-use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
-use hqueue_storage::delayed::PutKey;
+use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped};
+use hqueue_storage::delayed::{NewPut, PutKey, Scheduled};
+use hqueue_storage::expiry::GuardedTime;
 use hqueue_storage::store::{Appended, IdRuns, StoreError};
 
-use super::delay::new_put;
+use super::delay::{named_among, new_put};
+use super::place::Placer;
+use super::tags::Tags;
 use crate::api::RequestContext;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
-use crate::memory::PutBudget;
 use crate::memory::limit::Limit;
+use crate::memory::{Awaited, PutBudget};
 use crate::refusal::Refusal;
 use crate::trace::Parents;
 use crate::wire::wire_id;
@@ -29,6 +32,13 @@ pub enum PutReceipt {
     Appended { partition: i16, partitions: i16, ids: IdRuns, duplicate: bool },
     /// Delayed or forwarded.
     Complete(TPublishResult),
+}
+
+impl PutReceipt {
+    /// The owner's result, as this broker's client gets it.
+    pub(super) fn forwarded(queue: &Queue, result: TPublishResult) -> Self {
+        Self::Complete(TPublishResult { forwarded: Some(true), partitions: Some(queue.partitions().into()), ..result })
+    }
 }
 
 impl From<PutReceipt> for TPublishResult {
@@ -54,7 +64,7 @@ pub type PutResult = Result<PutReceipt, Refusal>;
 
 /// Hands the batch to the store before returning. The future waits until it is durable.
 pub(super) fn store(
-    memory: &PutBudget,
+    placer: &Placer,
     context: RequestContext,
     queue: Arc<Queue>,
     partition: i16,
@@ -62,10 +72,11 @@ pub(super) fn store(
     batch: PutBatch,
     options: &PublishOptions,
 ) -> impl Future<Output = PutResult> + Send + use<> {
-    match admit(memory, context, &queue, partition, &batch, options) {
+    let memory = &placer.memory;
+    match admit(placer, context, &queue, partition, &batch, options) {
         Err(refusal) => ready(Err(refusal)).boxed().right_future(),
         Ok(tags) if options.is_delayed() && batch.count() > 0 => {
-            schedule(memory, queue, partition, guard, batch, options, tags).right_future()
+            schedule(memory, queue, partition, guard, batch, options, &tags).right_future()
         }
         Ok(tags) => append(memory, queue, partition, guard, batch, tags).left_future(),
     }
@@ -75,7 +86,7 @@ pub(super) fn store(
 ///
 /// If the put has a partition count, the caller has checked it, and [keeps the queue's](Queue::keep_partition_count) until the store has the batch.
 pub(super) fn admit(
-    memory: &PutBudget,
+    placer: &Placer,
     context: RequestContext,
     queue: &Queue,
     partition: i16,
@@ -83,39 +94,11 @@ pub(super) fn admit(
     options: &PublishOptions,
 ) -> Result<Tags, Refusal> {
     queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
-    if !memory.has_room(queue.uid, batch.byte_len()) {
+    if !placer.memory.has_room(queue.uid, batch.byte_len()) {
         let message = format!("not stored in queue {}: too many earlier puts are still waiting for the store", queue.name);
         return Err(rejected(queue, Limit::StalledPuts.busy(None, message).not_stored()));
     }
-    tags(context, queue, batch, options).map_err(|refusal| rejected(queue, refusal.not_stored()))
-}
-
-/// How a put is deduplicated.
-#[derive(Default)]
-pub(super) struct Tags {
-    /// A retry is usually a new span, so the trace context is not part of the content here.
-    pub(super) tag: Option<Tag>,
-    /// The hash of the content with its trace context, which is what 0.1.0 stored.
-    traced: Option<u64>,
-}
-
-fn tags(context: RequestContext, queue: &Queue, batch: &PutBatch, options: &PublishOptions) -> Result<Tags, Refusal> {
-    let Some(hash) = options.identity() else { return Ok(Tags::default()) };
-    if options.producer_id.is_some() {
-        let tag = Tag::producer(hash, options.sequence.unsigned_abs(), options.pipelined);
-        return Ok(Tags { tag: Some(tag), traced: None });
-    }
-    let mut is_traced = false;
-    let is_content = |name: &str| {
-        let is_trace = matches!(name, "traceparent" | "tracestate");
-        is_traced |= is_trace;
-        !is_trace
-    };
-    let mut tag = Tag::key(hash, options.content_hash_of(batch, is_content).map_err(Refusal::failed)?, queue.dedup_window_ms());
-    tag.lookup_only = options.lookup_only;
-    tag.client = context.principal().and_then(|_| context.tenant(b"").short_id());
-    let traced = is_traced.then(|| options.content_hash(batch)).transpose().map_err(Refusal::failed)?;
-    Ok(Tags { tag: Some(tag), traced })
+    Tags::of(&placer.broker.router, context, queue, batch, options).map_err(|refusal| rejected(queue, refusal.not_stored()))
 }
 
 fn schedule(
@@ -123,60 +106,78 @@ fn schedule(
     queue: Arc<Queue>,
     partition: i16,
     guard: Stay,
-    mut batch: PutBatch,
+    batch: PutBatch,
     options: &PublishOptions,
-    Tags { tag, traced }: Tags,
+    tags: &Tags,
 ) -> BoxFuture<'static, PutResult> {
     let now = queue.store.now();
-    let messages = batch.count() as u64;
-    let bytes = batch.byte_len() as u64;
-    let (key, traced_key) = match tag {
-        Some(Tag { identity: Identity::Key { hash, content }, window_ms, .. }) => {
-            let key = |content| PutKey::new(u128::from_be_bytes(hash), content, now.latest_ms.saturating_add(window_ms));
-            (Some(key(content)), traced.map(key))
-        }
-        _ => (None, None),
+    let key = tags.put_key(&now);
+    let (put, pending) = match PendingDelay::new(memory, &queue, batch, options, key, &now) {
+        Ok(prepared) => prepared,
+        Err(refusal) => return ready(Err(refusal)).boxed(),
     };
-    let mut awaited = memory.reserve(queue.uid, [&mut batch]);
-    let put = match new_put(queue.name.as_str(), batch, options, key, &now) {
-        Ok(put) => put,
-        Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed(),
-    };
-    let is_named = options.naming.is_some();
     let is_lookup = options.lookup_only;
-    let among = options.naming.as_ref().and_then(|naming| naming.partitions);
     let stored = match key {
         Some(key) if is_lookup => queue.delayed.lookup(partition, key).left_future(),
         _ => queue
             .delayed
-            .put(partition, put, among)
+            .put(partition, put, named_among(options))
             .map(move |stored| match stored {
                 Err(refusal) if is_lookup && refusal.is_not_found() => Ok(None),
                 stored => stored.map(Some),
             })
             .right_future(),
     };
-    Box::pin(async move {
-        let mut stored = stored.await;
-        awaited.answered();
-        if let Some(key) = traced_key.filter(|_| stored.as_ref().is_err_and(|refusal| refusal.code == TErrorCode::INVALID))
-            && let Ok(Some(earlier)) = queue.delayed.lookup(partition, key).await
-        {
-            stored = Ok(Some(earlier));
-        }
+    stored.map(move |stored| pending.finish(&queue, partition, &guard, stored).map(PutReceipt::Complete)).boxed()
+}
+
+/// What is kept of a delayed put while its releaser stores it.
+pub(super) struct PendingDelay {
+    messages: u64,
+    bytes: u64,
+    is_named: bool,
+    awaited: Awaited,
+}
+
+impl PendingDelay {
+    /// Also returns the put for the releaser. A rejection is counted.
+    pub(super) fn new(
+        memory: &PutBudget,
+        queue: &Queue,
+        mut batch: PutBatch,
+        options: &PublishOptions,
+        key: Option<PutKey>,
+        now: &GuardedTime,
+    ) -> Result<(NewPut, Self), Refusal> {
+        let messages = batch.count() as u64;
+        let bytes = batch.byte_len() as u64;
+        let awaited = memory.reserve(queue.uid, [&mut batch]);
+        let put = new_put(queue.name.as_str(), batch, options, key, now).map_err(|refusal| rejected(queue, refusal))?;
+        Ok((put, Self { messages, bytes, is_named: options.naming.is_some(), awaited }))
+    }
+
+    /// Turns the releaser's result into the put's, and counts it. `None` stands for a lookup that has found nothing.
+    pub(super) fn finish(
+        mut self,
+        queue: &Queue,
+        partition: i16,
+        guard: &Stay,
+        stored: Result<Option<Scheduled>, Refusal>,
+    ) -> Result<TPublishResult, Refusal> {
+        self.awaited.answered();
         let scheduled = stored.inspect_err(|refusal| queue.count_delayed_rejection(refusal))?;
-        check_owned(&queue, partition, &guard)?;
+        check_owned(queue, partition, guard)?;
         let duplicate = scheduled.is_some_and(|scheduled| scheduled.duplicate);
         if scheduled.is_some() && !duplicate {
-            queue.puts.messages.fetch_add(messages, Relaxed);
-            queue.puts.bytes.fetch_add(bytes, Relaxed);
+            queue.puts.messages.fetch_add(self.messages, Relaxed);
+            queue.puts.bytes.fetch_add(self.bytes, Relaxed);
         }
         queue.puts.duplicates.fetch_add(duplicate.into(), Relaxed);
         let (handle, deliver_at_ms) = scheduled.map(|put| (put.handle.to_string(), put.handle.due_ms())).unzip();
-        let replaced = is_named.then_some(scheduled.is_some_and(|put| put.replaced > 0));
+        let replaced = self.is_named.then_some(scheduled.is_some_and(|put| put.replaced > 0));
         let without_ids = PutReceipt::Appended { partition, partitions: queue.partitions(), ids: IdRuns::default(), duplicate };
-        Ok(PutReceipt::Complete(TPublishResult { handle, deliver_at_ms, replaced, ..without_ids.into() }))
-    })
+        Ok(TPublishResult { handle, deliver_at_ms, replaced, ..without_ids.into() })
+    }
 }
 
 fn append(
@@ -209,23 +210,24 @@ pub(super) struct PendingAppend {
     messages: u64,
     bytes: u64,
     parents: Parents,
-    traced: Option<u64>,
+    other_contents: Option<[u64; 2]>,
 }
 
 impl PendingAppend {
     pub(super) fn new(partition: i16, guard: Stay, batch: &PutBatch, tags: &Tags) -> Self {
         let messages = batch.count() as u64;
         let bytes = batch.byte_len() as u64;
-        Self { partition, guard, messages, bytes, parents: Parents::of(batch), traced: tags.traced }
+        Self { partition, guard, messages, bytes, parents: Parents::of(batch), other_contents: tags.other_contents }
     }
 
     /// Turns the store's result into the put's, and counts it.
     pub(super) fn finish(self, queue: &Queue, appended: Appended) -> PutResult {
-        let Self { partition, guard, messages, bytes, parents, traced } = self;
+        let Self { partition, guard, messages, bytes, parents, other_contents } = self;
         let outcome = appended.map_err(|error| rejected(queue, append_refusal(error)))?;
         check_owned(queue, partition, &guard)?;
+        let is_same = |content| other_contents.is_some_and(|others| others.contains(&content));
         let outcome = outcome.map_err(|skipped| match skipped {
-            Skipped::Conflict(original) if matches!(original.identity, Identity::Key { content, .. } if Some(content) == traced) => {
+            Skipped::Conflict(original) if matches!(original.identity, Identity::Key { content, .. } if is_same(content)) => {
                 Skipped::Duplicate(original)
             }
             other => other,

@@ -8,13 +8,14 @@ use std::task::Poll;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hqueue_protocol::generated::{TPublishOutcome, TPublishResult};
-use hqueue_protocol::rpc::{Method, PublishMany};
-use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
+use hqueue_protocol::rpc::{Method, PublishMany, PublishNamedMany};
+use hqueue_protocol::stored::{Naming, PublishPart};
 use hqueue_protocol::wire::Protocol;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::forward::write_messages;
+use super::place::DeferredPut;
 use crate::catalog::Queue;
 use crate::peer::{Peer, PeerError};
 use crate::refusal::Refusal;
@@ -23,7 +24,7 @@ use crate::refusal::Refusal;
 const PARCEL_BYTES: usize = 4 << 20;
 
 /// `None`: nothing was stored, and the part has to be sent in a call of its own.
-type Delivery = Result<Option<TPublishResult>, PeerError>;
+pub(super) type Delivery = Result<Option<TPublishResult>, PeerError>;
 
 pub(super) struct Bundler {
     queue: Arc<Queue>,
@@ -34,7 +35,25 @@ pub(super) struct Bundler {
 struct Parcel {
     peer: Peer,
     args: Vec<u8>,
+    /// One for each request of `publishNamedMany`, and none for `publishMany`.
+    namings: Vec<Naming>,
+    naming_bytes: usize,
     replies: Vec<oneshot::Sender<Delivery>>,
+}
+
+impl Parcel {
+    fn add(&mut self, put: &DeferredPut) -> Result<oneshot::Receiver<Delivery>, Refusal> {
+        put.options.write_request_head(&mut self.args, put.requested, u32::try_from(put.batch.count()).unwrap_or(u32::MAX));
+        write_messages(&mut self.args, &put.batch)?;
+        self.args.push(0);
+        if let Some(naming) = put.options.naming.as_deref() {
+            self.naming_bytes += naming.encoded_len();
+            self.namings.push(naming.clone());
+        }
+        let (reply, delivery) = oneshot::channel();
+        self.replies.push(reply);
+        Ok(delivery)
+    }
 }
 
 impl Bundler {
@@ -43,34 +62,42 @@ impl Bundler {
     }
 
     /// Forwards a put with the next parcel. Must be called from within [`run`](Self::run).
-    pub(super) async fn send(&self, peer: &Peer, requested: Option<i16>, batch: &PutBatch, options: &PublishOptions) -> Delivery {
-        if batch.byte_len() > PARCEL_BYTES {
+    pub(super) async fn send(&self, peer: &Peer, put: &DeferredPut) -> Delivery {
+        if parcel_bytes(put) > PARCEL_BYTES {
             return Ok(None);
         }
-        self.add(peer, requested, batch, options)?.await.map_err(Refusal::failed)?
+        self.send_all(peer, &[put]).await.pop().unwrap_or(Ok(None))
     }
 
-    fn add(
-        &self,
-        peer: &Peer,
-        requested: Option<i16>,
-        batch: &PutBatch,
-        options: &PublishOptions,
-    ) -> Result<oneshot::Receiver<Delivery>, Refusal> {
+    /// Like [`send`](Self::send), for puts that have to travel in the same call. They fit a parcel, and all or none of them have names.
+    pub(super) async fn send_all(&self, peer: &Peer, puts: &[&DeferredPut]) -> Vec<Delivery> {
+        let replies = match self.add(peer, puts) {
+            Ok(replies) => replies,
+            Err(refusal) => return vec![Err(refusal.into()); puts.len()],
+        };
+        let mut deliveries = Vec::with_capacity(replies.len());
+        for reply in replies {
+            deliveries.push(reply.await.unwrap_or_else(|error| Err(Refusal::failed(error).into())));
+        }
+        deliveries
+    }
+
+    fn add(&self, peer: &Peer, puts: &[&DeferredPut]) -> Result<Vec<oneshot::Receiver<Delivery>>, Refusal> {
+        let are_unnamed = puts.iter().all(|put| put.options.naming.is_none());
+        let is_open = |parcel: &Parcel| {
+            parcel.peer.address() == peer.address()
+                && parcel.namings.is_empty() == are_unnamed
+                && parcel.args.len() + parcel.naming_bytes < PARCEL_BYTES
+        };
         let mut parcels = self.parcels.lock();
-        let open = parcels.iter().position(|parcel| parcel.peer.address() == peer.address() && parcel.args.len() < PARCEL_BYTES);
-        let mut parcel = open.map_or_else(
-            || Parcel { peer: peer.clone(), args: self.head(0), replies: Vec::new() },
-            |index| parcels.swap_remove(index),
-        );
-        options.write_request_head(&mut parcel.args, requested, u32::try_from(batch.count()).unwrap_or(u32::MAX));
+        let mut parcel = match parcels.iter().position(is_open) {
+            Some(index) => parcels.swap_remove(index),
+            None => Parcel { peer: peer.clone(), args: self.head(0), namings: Vec::new(), naming_bytes: 0, replies: Vec::new() },
+        };
         // On failure the parcel is dropped, which fails its other parts too.
-        write_messages(&mut parcel.args, batch)?;
-        parcel.args.push(0);
-        let (reply, delivery) = oneshot::channel();
-        parcel.replies.push(reply);
+        let replies = puts.iter().map(|put| parcel.add(put)).collect::<Result<_, _>>()?;
         parcels.push(parcel);
-        Ok(delivery)
+        Ok(replies)
     }
 
     fn head(&self, requests: usize) -> Vec<u8> {
@@ -93,11 +120,17 @@ impl Bundler {
         .await
     }
 
-    async fn ship(&self, Parcel { peer, mut args, replies }: Parcel) {
+    async fn ship(&self, Parcel { peer, mut args, namings, replies, .. }: Parcel) {
         let head = self.head(replies.len());
         args.splice(..head.len(), head);
+        let method = if namings.is_empty() {
+            PublishMany::AT_OWNER
+        } else {
+            Naming::write_many(&mut args, &namings);
+            PublishNamedMany::AT_OWNER
+        };
         args.push(0);
-        let deliveries = call(&peer, args, replies.len()).await.unwrap_or_else(|error| vec![Err(error); replies.len()]);
+        let deliveries = call(&peer, method, args, replies.len()).await.unwrap_or_else(|error| vec![Err(error); replies.len()]);
         for (reply, delivery) in replies.into_iter().zip(deliveries) {
             // The receiver is gone only if the whole call was dropped.
             drop(reply.send(delivery));
@@ -105,8 +138,14 @@ impl Bundler {
     }
 }
 
-async fn call(peer: &Peer, args: Vec<u8>, requests: usize) -> Result<Vec<Delivery>, PeerError> {
-    let Some(body) = peer.call_encoded_if_supported(PublishMany::AT_OWNER, args.into()).await? else {
+/// About the size of a put in a parcel.
+pub(super) fn parcel_bytes(put: &DeferredPut) -> usize {
+    put.batch.byte_len() + put.options.naming.as_deref().map_or(0, Naming::encoded_len)
+}
+
+/// Both methods have the same result.
+async fn call(peer: &Peer, method: &'static str, args: Vec<u8>, requests: usize) -> Result<Vec<Delivery>, PeerError> {
+    let Some(body) = peer.call_encoded_if_supported(method, args.into()).await? else {
         return Ok(vec![Ok(None); requests]);
     };
     let outcomes = PublishMany::decode_result(Protocol::Binary, &body).map_err(Refusal::failed)?.map_err(Refusal::from)?;

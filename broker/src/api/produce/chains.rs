@@ -1,22 +1,23 @@
 //! The requests of a `publishMany` call that have to wait, be forwarded, or follow another request for their partition.
 //!
 //! The requests of each partition form a chain, and the chains run concurrently. A chain stores one step at a time, so that nothing follows
-//! a failure. Consecutive requests without deduplication or a delay share a step.
+//! a failure. Consecutive requests without deduplication or a delay share a step, and a chain of only delayed requests goes to its owner at once.
 //!
 //! Requests with `orderedByKey` form a chain for each key instead. The store then receives many of them at once, and writes them together.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::StreamExt;
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, join3};
 use futures_util::stream::{self, FuturesUnordered};
-use hqueue_protocol::generated::{TErrorReason, TPublishResult};
 use hqueue_protocol::stored::{PublishOutcome, PublishPart};
 
 use super::bundler::Bundler;
+use super::chain::{Chain, start_chain};
 use super::checks::CheckedPut;
+use super::delayed_round::DelayedRound;
+use super::forward_chain::forward_chain;
 use super::place::{DeferredPut, Placer, Transport};
 use super::select::common_key;
 use super::step::Step;
@@ -32,6 +33,8 @@ const CONCURRENT_KEYS: usize = 256;
 pub(super) enum ChainKey {
     Partition,
     Key(Vec<u8>),
+    /// For named puts without a key.
+    Name(String),
     /// Only the request with this place in the call.
     Alone(usize),
 }
@@ -42,18 +45,12 @@ impl ChainKey {
             return Self::Partition;
         }
         let key = part.options.key.as_deref().or_else(|| common_key(part.batch.as_ref().ok()?));
-        key.map_or(Self::Alone(index), |key| Self::Key(key.to_vec()))
+        match (key, &part.options.naming) {
+            (Some(key), _) => Self::Key(key.to_vec()),
+            (None, Some(naming)) => Self::Name(naming.name.clone()),
+            (None, None) => Self::Alone(index),
+        }
     }
-}
-
-/// Requests that are stored in order.
-#[derive(Default)]
-struct Chain {
-    /// Each request's index in the call, and its number of messages.
-    requests: Vec<(usize, usize)>,
-    steps: Vec<Step>,
-    /// Why the request after the last step is invalid.
-    invalid: Option<Refusal>,
 }
 
 pub(super) struct Chains {
@@ -82,73 +79,41 @@ impl Chains {
     /// Resolves to each request's place in the call and its outcome.
     pub(super) fn start(self, placer: &Placer) -> BoxFuture<'static, Vec<(usize, PublishOutcome)>> {
         let Self { queue, bundler, chains, .. } = self;
+        let mut delayed = DelayedRound::new(&queue);
+        let mut waiting = Vec::new();
+        for ((key, partition), chain) in chains {
+            waiting.extend(delayed.offer(placer, chain).map(|chain| (key, partition, chain)));
+        }
+        let delayed = delayed.start();
         let of_partitions = FuturesUnordered::new();
         let mut of_keys = Vec::new();
-        for ((key, partition), chain) in chains {
+        for (key, partition, chain) in waiting {
             match key {
                 ChainKey::Partition => of_partitions.push(start_chain(placer, Arc::clone(&queue), partition, chain)),
-                ChainKey::Key(_) | ChainKey::Alone(_) => of_keys.push((partition, chain)),
+                ChainKey::Key(_) | ChainKey::Name(_) | ChainKey::Alone(_) => of_keys.push((partition, chain)),
             }
         }
         let placer = placer.clone();
-        let start = move |(partition, chain)| start_chain(&placer, Arc::clone(&queue), partition, chain);
-        let of_keys = stream::iter(of_keys).map(start).buffer_unordered(CONCURRENT_KEYS);
         Box::pin(async move {
-            let (mut outcomes, others) = bundler.run(join(of_partitions.concat(), of_keys.concat())).await;
-            outcomes.extend(others);
+            let store = |(partition, chain)| store_key(&placer, &queue, &bundler, partition, chain);
+            let of_keys = stream::iter(of_keys).map(store).buffer_unordered(CONCURRENT_KEYS);
+            let (mut outcomes, of_partitions, of_keys) =
+                bundler.run(join3(delayed, of_partitions.concat(), of_keys.concat())).await;
+            outcomes.extend(of_partitions);
+            outcomes.extend(of_keys);
             outcomes
         })
     }
 }
 
-/// Every step has its place in the connection's order when this returns.
-fn start_chain(
+async fn store_key(
     placer: &Placer,
-    queue: Arc<Queue>,
+    queue: &Arc<Queue>,
+    bundler: &Bundler,
     partition: Option<i16>,
-    chain: Chain,
-) -> impl Future<Output = Vec<(usize, PublishOutcome)>> + Send + use<> {
-    let Chain { requests, steps, invalid } = chain;
-    let start = |(number, step): (usize, Step)| step.start(placer, Arc::clone(&queue), number == 0);
-    let steps: Vec<_> = steps.into_iter().enumerate().map(start).collect();
-    async move {
-        let mut outcomes = Vec::with_capacity(requests.len());
-        let mut requests = requests.into_iter();
-        let mut failure = invalid.map(|refusal| (refusal, 1));
-        let mut counted = 0;
-        'steps: for step in steps {
-            for (result, covered) in step.await {
-                match result {
-                    Ok(receipt) => split(receipt.into(), requests.by_ref().take(covered), &mut outcomes),
-                    Err(refusal) => {
-                        failure = Some((refusal, covered));
-                        counted = 1;
-                        break 'steps;
-                    }
-                }
-            }
-        }
-        if let Some((refusal, covered)) = failure {
-            queue.puts.refused.fetch_add(requests.len() as u64 - counted, Relaxed);
-            let refusals = std::iter::repeat_n(refusal, covered).chain(std::iter::repeat_with(earlier_failed));
-            outcomes.extend(requests.zip(refusals).map(|((index, _), refusal)| (index, Err((refusal.into(), partition)))));
-        }
-        outcomes
-    }
-}
-
-/// Gives each request of a step its share of the ids.
-fn split(
-    mut result: TPublishResult,
-    requests: impl Iterator<Item = (usize, usize)>,
-    outcomes: &mut Vec<(usize, PublishOutcome)>,
-) {
-    let mut ids = result.ids.take().into_iter().flatten();
-    let share =
-        |(index, messages)| (index, Ok(TPublishResult { ids: Some(ids.by_ref().take(messages).collect()), ..result.clone() }));
-    outcomes.extend(requests.map(share));
-}
-
-fn earlier_failed() -> Refusal {
-    Refusal::busy("not stored, because an earlier request for its partition failed").because(TErrorReason::EARLIER_FAILED)
+    mut chain: Chain,
+) -> Vec<(usize, PublishOutcome)> {
+    let mut outcomes = forward_chain(placer, queue, bundler, &mut chain).await;
+    outcomes.extend(start_chain(placer, Arc::clone(queue), partition, chain).await);
+    outcomes
 }

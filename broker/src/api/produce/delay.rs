@@ -10,7 +10,9 @@ use hqueue_storage::expiry::GuardedTime;
 use parking_lot::Mutex;
 
 use crate::refusal::Refusal;
+use crate::time::Moment;
 
+const MAX_DELAY_DAYS: i64 = 366;
 /// More than an application writes by hand, in about 100 KiB. Further warnings are limited by rate instead.
 const REMEMBERED_WARNINGS: usize = 256;
 
@@ -25,7 +27,7 @@ pub(super) fn new_put(
         Some(due_ms) => NewPut::new(due_ms, batch, key),
         None => NewPut::after(options.delay_ms.unwrap_or(0), now, batch, key),
     };
-    let Some(naming) = &options.naming else { return Ok(once(batch)) };
+    let Some(naming) = &options.naming else { return check_delay(once(batch), now) };
     let name = PutName::new(naming.name.clone(), options.key.clone().unwrap_or_default()).map_err(Refusal::invalid)?;
     let put = match Recurrence::of(naming).map_err(Refusal::invalid)? {
         Some(recurrence) => {
@@ -37,7 +39,22 @@ pub(super) fn new_put(
         }
         None => once(batch).named(name),
     };
-    Ok(put.keep_pending(naming.keep_pending).need_pending(options.lookup_only))
+    check_delay(put.keep_pending(naming.keep_pending).need_pending(options.lookup_only), now)
+}
+
+fn check_delay(put: NewPut, now: &GuardedTime) -> Result<NewPut, Refusal> {
+    // An expression can match less often than once a year.
+    let is_cron = matches!(put.recurrence(), Some(Recurrence::Cron { .. }));
+    if is_cron || put.due_ms().saturating_sub(now.latest_ms) <= MAX_DELAY_DAYS * 86_400_000 {
+        return Ok(put);
+    }
+    let due = Moment(put.due_ms());
+    Err(Refusal::invalid(format!("a message can be delayed by at most a year ({MAX_DELAY_DAYS} days), not until {due}")))
+}
+
+/// The partition count by which the partition of a named put was chosen.
+pub(super) fn named_among(options: &PublishOptions) -> Option<i16> {
+    options.naming.as_ref()?.partitions
 }
 
 /// An application declares all its schedules at once, so a rate limit alone would hide every warning but the first.

@@ -45,7 +45,7 @@ pub(super) fn start_call(
             alone.map(|put| placer.enter_now(context, &queue, requested, &put.selection.former, &put.batch, &put.options));
         match (entry, put) {
             (Some(Ok(Entry::Now(partition, guard))), Ok(put)) => {
-                match admit(&placer.memory, context, &queue, partition, &put.batch, &put.options) {
+                match admit(placer, context, &queue, partition, &put.batch, &put.options) {
                     Ok(tags) => round.add(index, put, partition, guard, &tags),
                     Err(refusal) => *outcome = Some(Err((refusal.into(), requested))),
                 }
@@ -73,6 +73,8 @@ pub(super) fn start_call(
 }
 
 fn select_all(placer: &Placer, context: RequestContext, queue: &Queue, parts: &[PublishPart]) -> PerRequest<Selection> {
+    // The requests of one key must select the same partition, or they would not share a chain.
+    let _same_count = (parts.len() > 1).then(|| queue.keep_partition_count());
     let mut selections: PerRequest<_> =
         parts.iter().map(|part| select(&placer.broker.router, queue, context.origin, part)).collect();
     // Requests for any partition get one now if there are others whose order they could disturb.

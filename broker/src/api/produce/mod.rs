@@ -5,13 +5,17 @@
 //! A put waits for a partition that is being handed over (`patience`), and later puts of the same connection and partition wait
 //! for that put (`put_order`). `publishMany` (`many`) appends what it can in one `round`. The rest runs in `chains`, which forward the puts
 //! for one owner together. Messages in the binary protocol are forwarded without being decoded.
+//! A `chain` of delayed puts is stored (`delayed_round`) or forwarded (`forward_chain`) as a whole.
 
 mod append;
 mod bundler;
+mod chain;
 mod chains;
 mod checks;
 mod delay;
+mod delayed_round;
 pub mod forward;
+mod forward_chain;
 mod many;
 mod outages;
 mod patience;
@@ -21,3 +25,4 @@ mod put_order;
 mod round;
 mod select;
 mod step;
+mod tags;

@@ -21,7 +21,7 @@ use super::select::Selector;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::Queue;
-use crate::cluster::Stay;
+use crate::cluster::{Feature, Stay};
 use crate::delayed::partitions_added;
 use crate::memory::PutBudget;
 use crate::peer::{Access, CLAIM_TIMEOUT, Origin, PeerError, Route, not_owner};
@@ -76,7 +76,7 @@ impl DeferredPut {
     }
 
     /// Whether the refusal says that the partition of this idempotent put was selected by an outdated count.
-    fn is_outdated_by(&self, refusal: &Refusal) -> bool {
+    pub(super) fn is_outdated_by(&self, refusal: &Refusal) -> bool {
         self.options.partitions.is_some() && refusal.reason == Some(TErrorReason::EARLIER_FAILED)
     }
 
@@ -178,7 +178,7 @@ impl Placer {
         let _same_count = placed_in.as_deref().map(Queue::keep_partition_count);
         match self.enter_now(context, &queue, put.requested, &put.former, &put.batch, &put.options) {
             Ok(Entry::Now(partition, guard)) => {
-                store(&self.memory, context, queue, partition, guard, put.batch, &put.options).left_future()
+                store(self, context, queue, partition, guard, put.batch, &put.options).left_future()
             }
             Ok(Entry::Later(picked)) => {
                 put.join(&self.order, &queue);
@@ -314,11 +314,7 @@ impl Placer {
         match self.place(queue, put, picked, arrived).await {
             Err(refusal) if put.is_outdated_by(&refusal) => Err(refusal),
             Err(refusal) => Err(rejected(queue, refusal)),
-            Ok(Placed::Forwarded(result)) => Ok(PutReceipt::Complete(TPublishResult {
-                forwarded: Some(true),
-                partitions: Some(queue.partitions().into()),
-                ..result
-            })),
+            Ok(Placed::Forwarded(result)) => Ok(PutReceipt::forwarded(queue, result)),
             Ok(Placed::Local(partition, guard)) => {
                 let durable = {
                     let _same_count = queue.keep_partition_count();
@@ -326,7 +322,7 @@ impl Placer {
                         return Err(partitions_added(&queue.name));
                     }
                     let batch = std::mem::take(&mut put.batch);
-                    store(&self.memory, put.context, Arc::clone(queue), partition, guard, batch, &put.options)
+                    store(self, put.context, Arc::clone(queue), partition, guard, batch, &put.options)
                 };
                 put.selector = None;
                 put.ticket = None;
@@ -425,16 +421,20 @@ impl Placer {
         }
     }
 
+    /// Older brokers lack `publishNamedMany`, and need a write for each delayed put of a key.
+    pub(super) fn owners_take_delayed_batches(&self) -> bool {
+        self.broker.router.placement().require_of_running(Feature::DELAYED_BATCHES).is_ok()
+    }
+
     async fn forward(&self, queue: &Queue, put: &mut DeferredPut, address: &str) -> Result<TPublishResult, PeerError> {
         let peer = self.broker.router.peer_for(queue, address)?;
         let encoded = match &put.transport {
             Transport::Alone(encoded) => encoded.clone(),
-            // `publishMany` would drop the name.
-            Transport::Together(_) if put.options.naming.is_some() => None,
+            Transport::Together(_) if put.options.naming.is_some() && !self.owners_take_delayed_batches() => None,
             Transport::Together(bundler) => {
                 let bundler = Arc::clone(bundler);
                 put.turn(None).await;
-                if let Some(result) = bundler.send(&peer, put.requested, &put.batch, &put.options).await? {
+                if let Some(result) = bundler.send(&peer, put).await? {
                     return Ok(result);
                 }
                 return EncodedPut::new(&queue.wire_name(), put.requested, &put.batch, &put.options)?.send(&peer).await;

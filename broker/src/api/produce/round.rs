@@ -5,8 +5,9 @@ use hqueue_protocol::stored::PublishOutcome;
 use hqueue_storage::store::{AppendRound, RoundPart};
 use smallvec::SmallVec;
 
-use super::append::{PendingAppend, Tags};
+use super::append::PendingAppend;
 use super::checks::CheckedPut;
+use super::tags::Tags;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
 use crate::memory::{Awaited, PutBudget};

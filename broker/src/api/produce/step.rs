@@ -22,7 +22,7 @@ pub(super) type Results = Vec<(PutResult, usize)>;
 
 /// Requests that are stored together if possible.
 pub(super) struct Step {
-    put: DeferredPut,
+    pub(super) put: DeferredPut,
     /// With a size limit, the batches after the first are kept apart, in case there is room for only some of them.
     rest: Vec<PutBatch>,
     requests: usize,

@@ -1,7 +1,5 @@
 //! A Bloom filter of the keys in one block, so that the lookup of a new name reads almost no blocks.
 
-use bytes::Bytes;
-
 use crate::delayed::Change;
 
 /// With the 45 names of a typical block, 512 bits and four probes let about 1% of the other names through.
@@ -13,10 +11,12 @@ pub(super) struct KeyFilter([u64; WORDS]);
 
 impl KeyFilter {
     /// Returns `None` if the block is malformed.
-    pub(super) fn of_block(mut changes: Bytes) -> Option<Self> {
+    pub(super) fn of_block(mut changes: &[u8]) -> Option<Self> {
         let mut words = [0; WORDS];
         while !changes.is_empty() {
-            for (word, mask) in probes(&Change::decode(&mut changes)?.key) {
+            let (key, len) = Change::peek(changes)?;
+            changes = changes.get(len..)?;
+            for (word, mask) in probes(key) {
                 *words.get_mut(word)? |= mask;
             }
         }
@@ -38,6 +38,8 @@ fn probes(key: &[u8]) -> impl Iterator<Item = (usize, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     #[test]
@@ -47,7 +49,7 @@ mod tests {
         let keys: Vec<_> = (0..45).map(|_| key()).chain([Bytes::from("a")]).collect();
         let mut block = Vec::new();
         keys.iter().for_each(|key| Change::delete(key.clone(), 0).encode(&mut block));
-        let filter = KeyFilter::of_block(block.into()).unwrap();
+        let filter = KeyFilter::of_block(&block).unwrap();
         assert!(keys.iter().all(|key| filter.may_contain(key)));
         assert!((0..10_000).filter(|_| filter.may_contain(&key())).count() < 200);
     }

@@ -22,6 +22,7 @@ mod key_filter;
 mod merge;
 mod run;
 mod salvage;
+mod sort_key;
 mod table;
 mod tree;
 mod view;

@@ -217,7 +217,7 @@ impl Run {
                 _ => read_block(&**open, &self.path, self.info, block.offset)?,
             };
             if block.filter.get().is_none() {
-                let filter = KeyFilter::of_block(body.clone()).ok_or_else(|| damaged(&self.path, block.offset))?;
+                let filter = KeyFilter::of_block(&body).ok_or_else(|| damaged(&self.path, block.offset))?;
                 block.filter.get_or_init(|| Box::new(filter));
             }
             let change = Change::decode(&mut Change::skip_below(&body, key)).ok_or_else(|| damaged(&self.path, block.offset))?;

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::damage_note;
 use super::salvage::salvage;
 use super::tree::{Tree, journal_bytes};
-use super::view::key_in;
+use super::view::{encode_all, key_in, keys_in};
 use crate::backup::{PinnedFile, pin_omission};
 use crate::data_format::Content;
 use crate::delayed::{self, Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row, STATE_KEY, Value};
@@ -55,8 +55,8 @@ enum State {
 
 #[derive(Debug)]
 struct Write {
-    changes: Vec<Change>,
-    bytes: usize,
+    /// The changes, as the journal stores them.
+    encoded: Bytes,
     has_names: bool,
     is_growing: bool,
     done: oneshot::Sender<Result<(), StoreError>>,
@@ -95,7 +95,8 @@ impl LocalTable {
                     if rows.is_empty() {
                         break;
                     }
-                    tree.write(rows.into_iter().map(|(key, value)| Change::delete(key, value.len())).collect())?;
+                    let deletions = rows.into_iter().map(|(key, value)| Change::delete(key, value.len())).collect();
+                    tree.write(vec![encode_all(&[], deletions)])?;
                 }
             }
             Ok(())
@@ -211,14 +212,13 @@ impl LocalTable {
         })
     }
 
-    fn enqueue(&self, partition: i16, mut changes: Vec<Change>, is_growing: bool) -> BoxFuture<'_, Result<(), StoreError>> {
+    fn enqueue(&self, partition: i16, changes: Vec<Change>, is_growing: bool) -> BoxFuture<'_, Result<(), StoreError>> {
         let stores_names = |change: &Change| {
             change.key == STATE_KEY && matches!(&change.value, Value::Present(state) if delayed::State::has_names(state))
         };
         let has_names = self.kind == TableKind::Delayed && changes.iter().any(stores_names);
-        changes.iter_mut().for_each(|change| change.key = key_in(partition, &change.key));
         let (done, result) = oneshot::channel();
-        let write = Write { bytes: changes.iter().map(Change::encoded_len).sum(), changes, has_names, is_growing, done };
+        let write = Write { encoded: encode_all(&partition.to_be_bytes(), changes), has_names, is_growing, done };
         let mut waiting = self.waiting.lock();
         let was_idle = waiting.is_none();
         waiting.get_or_insert_default().push_back(write);
@@ -239,10 +239,10 @@ impl LocalTable {
         let mut group = Vec::new();
         let mut bytes = 0;
         if let Some(waiting) = &mut *self.waiting.lock() {
-            while waiting.front().is_some_and(|next| group.is_empty() || bytes + next.bytes <= GROUP_BYTES)
+            while waiting.front().is_some_and(|next| group.is_empty() || bytes + next.encoded.len() <= GROUP_BYTES)
                 && let Some(write) = waiting.pop_front()
             {
-                bytes += write.bytes;
+                bytes += write.encoded.len();
                 group.push(write);
             }
         }
@@ -255,7 +255,7 @@ impl LocalTable {
             return group;
         }
         let data = &self.shared.data;
-        let wanted: u64 = group.iter().filter(|write| write.is_growing).map(|write| write.bytes as u64).sum();
+        let wanted: u64 = group.iter().filter(|write| write.is_growing).map(|write| write.encoded.len() as u64).sum();
         let (free_bytes, mut left) = loop {
             let Ok(free_bytes) = data.disk.free_bytes(&self.queue_dir) else { return group };
             let left = data.drain_room.left(free_bytes, journal_bytes(&self.shared));
@@ -265,7 +265,7 @@ impl LocalTable {
         };
         let mut admitted = Vec::with_capacity(group.len());
         for write in group {
-            let growth = if write.is_growing { write.bytes as u64 } else { 0 };
+            let growth = if write.is_growing { write.encoded.len() as u64 } else { 0 };
             if growth <= left {
                 left -= growth;
                 admitted.push(write);
@@ -288,7 +288,7 @@ impl LocalTable {
         let mut has_names = false;
         for write in self.admit(self.take_group()) {
             has_names |= write.has_names;
-            changes.extend(write.changes);
+            changes.push(write.encoded);
             replies.push(write.done);
         }
         let write = |tree: &Arc<Tree>, changes| {
@@ -300,7 +300,7 @@ impl LocalTable {
             }
             tree.write(changes)
         };
-        let result = if changes.is_empty() { Ok(()) } else { self.with_tree(true, |tree| write(tree, changes)) };
+        let result = if changes.iter().all(Bytes::is_empty) { Ok(()) } else { self.with_tree(true, |tree| write(tree, changes)) };
         if matches!(result, Err(StoreError::NoSpace { .. })) {
             // The callers try again.
             self.shared.data.make_room(&self.queue_dir);
@@ -376,8 +376,8 @@ impl DelayTable for LocalTable {
     }
 
     fn get_many(&self, partition: i16, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, StoreError>> {
+        let keys = keys_in(partition, &keys);
         self.run(move |table| {
-            let keys: Vec<_> = keys.iter().map(|key| key_in(partition, key)).collect();
             let mut values = table.with_tree(false, |tree| tree.get_many(&keys))?;
             // The list is empty if there is no table yet.
             values.resize(keys.len(), None);

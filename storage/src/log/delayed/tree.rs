@@ -33,7 +33,7 @@ const JOURNAL_BYTES: u64 = 2 << 20;
 /// The pause after a failed flush or merge.
 const RETRY_MS: i64 = 10_000;
 /// The memory of a row in the journal, apart from its key and value.
-const ROW_BYTES: usize = 160;
+const ROW_BYTES: usize = 192;
 /// Enough to share the opening of each run, and few enough that the writes of other partitions do not wait long.
 const LOOKUPS_PER_LOCK: usize = 64;
 /// How often a merge that waits for another tries again. It holds no thread meanwhile.
@@ -183,11 +183,10 @@ impl Tree {
         self.writer.lock().journal.repair(&mut |snapshot| self.view().snapshot(self.uid, snapshot)).map_err(to_io)
     }
 
-    pub(super) fn write(self: &Arc<Self>, changes: Vec<Change>) -> io::Result<()> {
-        let (mut record, mut batch) = (Vec::new(), RecordBatch::default());
-        changes.iter().for_each(|change| change.encode(&mut record));
-        batch.push(&[&record]);
-        drop(record);
+    /// Applies the writes atomically. Each has the encoded changes of one partition.
+    pub(super) fn write(self: &Arc<Self>, writes: Vec<Bytes>) -> io::Result<()> {
+        let mut batch = RecordBatch::default();
+        batch.push(&writes.iter().map(|write| &**write).collect::<Vec<_>>());
         self.repair()?;
         let mut writer = self.writer.lock();
         if writer.journal.byte_len() >= journal_bytes(&self.shared) {
@@ -196,10 +195,12 @@ impl Tree {
         writer.journal.append(&batch).map_err(to_io)?;
         let mut partitions = self.partitions.lock();
         if let Some(known) = &mut *partitions {
-            known.extend(changes.iter().filter_map(|change| change.key.first_chunk().copied().map(i16::from_be_bytes)));
+            known.extend(writes.iter().filter_map(|write| Change::peek(write)?.0.first_chunk().copied().map(i16::from_be_bytes)));
         }
         let mut view = self.view.write();
-        changes.into_iter().for_each(|change| view.apply(change));
+        for write in writes {
+            view.apply_encoded(write);
+        }
         drop((view, partitions));
         self.count_usage(&writer.journal);
         self.start_merging(&mut writer);

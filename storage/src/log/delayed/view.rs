@@ -9,6 +9,7 @@
 //! an empty record follows them, which shows that the file was not cut off there.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use uuid::Uuid;
 
 use super::merge::{Source, merge, superseding};
 use super::run::{Run, RunInfo};
+use super::sort_key::SortKey;
 use crate::data_format::invalid;
 use crate::delayed::{Change, Row, Value};
 use crate::disk::Disk;
@@ -34,13 +36,34 @@ pub(crate) fn key_in(partition: i16, key: &[u8]) -> Bytes {
     [&partition.to_be_bytes(), key].concat().into()
 }
 
+/// Encodes changes for the journal, with `prefix` before each key.
+pub(super) fn encode_all(prefix: &[u8], changes: Vec<Change>) -> Bytes {
+    let mut out = Vec::with_capacity(changes.iter().map(|change| prefix.len() + change.encoded_len()).sum());
+    for change in changes {
+        change.encode_under(prefix, &mut out);
+    }
+    out.into()
+}
+
+/// Like [`key_in`] for each key, in one allocation.
+pub(super) fn keys_in(partition: i16, keys: &[Bytes]) -> Vec<Bytes> {
+    let len = |key: &Bytes| size_of::<i16>() + key.len();
+    let mut joined = Vec::with_capacity(keys.iter().map(len).sum());
+    for key in keys {
+        joined.put_i16(partition);
+        joined.put_slice(key);
+    }
+    let mut joined = Bytes::from(joined);
+    keys.iter().map(|key| joined.split_to(len(key))).collect()
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct View {
     kind: TableKind,
     /// Oldest first.
     runs: Vec<Arc<Run>>,
     /// The changes that are only in the journal.
-    recent: BTreeMap<Bytes, Value>,
+    recent: BTreeMap<SortKey, Value>,
     /// The size of the rows in runs that `recent` deletes.
     freed: u64,
     /// The size of the rows that `recent` sets.
@@ -68,19 +91,37 @@ impl View {
         self.recent.len()
     }
 
-    pub(super) fn apply(&mut self, Change { key, value }: Change) {
-        let value = if self.recent.contains_key(&key) { superseding(value, self.kind) } else { value };
+    pub(super) fn apply(&mut self, Change { key, value, .. }: Change) {
+        let key_len = key.len();
+        let entry = self.recent.entry(SortKey::new(key));
+        let value = if matches!(entry, Entry::Occupied(_)) { superseding(value, self.kind) } else { value };
         if let Value::Deleted { freed } = value {
             self.freed += u64::from(freed);
         }
-        let key_len = key.len();
         let size = |value: &Value| match value {
             Value::Present(value) => (Change::OVERHEAD + key_len + value.len()) as u64,
             Value::Deleted { .. } => 0,
         };
         self.recent_bytes += size(&value);
-        if let Some(replaced) = self.recent.insert(key, value) {
-            self.recent_bytes -= size(&replaced);
+        match entry {
+            Entry::Occupied(mut row) => self.recent_bytes -= size(&row.insert(value)),
+            Entry::Vacant(row) => {
+                row.insert(value);
+            }
+        }
+    }
+
+    /// Applies the output of [`encode_all`]. The rows of delayed messages share its memory.
+    pub(super) fn apply_encoded(&mut self, mut encoded: Bytes) {
+        while let Some(mut change) = Change::decode(&mut encoded) {
+            // A subscription may keep a row that it has read, which must not keep the rest of the write in memory.
+            if self.kind == TableKind::Waiting {
+                change.key = Bytes::copy_from_slice(&change.key);
+                if let Value::Present(value) = &mut change.value {
+                    *value = Bytes::copy_from_slice(value);
+                }
+            }
+            self.apply(change);
         }
     }
 
@@ -112,7 +153,8 @@ impl View {
     }
 
     pub(super) fn recent(&self, keys: Range<Bytes>) -> impl Iterator<Item = Change> {
-        self.recent.range(keys).map(|(key, value)| Change { key: key.clone(), value: value.clone() })
+        let rows = self.recent.range(SortKey::new(keys.start)..SortKey::new(keys.end));
+        rows.map(|(key, value)| Change::of(key.bytes().clone(), value.clone()))
     }
 
     pub(super) fn scan(
@@ -126,7 +168,7 @@ impl View {
             return Ok(Vec::new());
         }
         let row = |change: io::Result<Change>| match change {
-            Ok(Change { key, value: Value::Present(value) }) => Some(Ok((key, value))),
+            Ok(Change { key, value: Value::Present(value), .. }) => Some(Ok((key, value))),
             Ok(_) => None,
             Err(error) => Some(Err(error)),
         };
@@ -135,7 +177,8 @@ impl View {
 
     /// Searches from the newest run to the oldest, and stops at the first change of each key.
     pub(super) fn get_many(&self, disk: &dyn Disk, keys: &[Bytes]) -> io::Result<Vec<Option<Bytes>>> {
-        let mut rows: Vec<_> = keys.iter().map(|key| (key.clone(), self.recent.get(key).cloned())).collect();
+        let mut rows: Vec<_> =
+            keys.iter().map(|key| (key.clone(), self.recent.get(&SortKey::new(key.clone())).cloned())).collect();
         for run in self.runs.iter().rev() {
             run.look_up(disk, &mut rows)?;
         }

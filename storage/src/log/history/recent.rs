@@ -32,7 +32,7 @@ impl Recent {
 
     pub(super) fn scan(&self, keys: &Range<Bytes>, limit: usize) -> Vec<Change> {
         let rows = self.rows.range(keys.clone()).take(limit);
-        rows.map(|(key, value)| Change { key: key.clone(), value: value.clone() }).collect()
+        rows.map(|(key, value)| Change::of(key.clone(), value.clone())).collect()
     }
 
     pub(super) fn memory(&self) -> usize {

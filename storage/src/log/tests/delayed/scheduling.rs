@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hqueue_protocol::stored::{PREFIX_LEN, PutBatch, StoredSlice};
 
 use super::*;
-use crate::delayed::{Cancellation, HEADER, MAX_PUT_BYTES, PutKey, Rejection, Scheduled};
+use crate::delayed::{Cancellation, HEADER, MAX_PUT_BYTES, PutChain, PutKey, Rejection, Scheduled};
 use crate::store::{MessageStore, SizeLimit, WhenFull};
 
 #[tokio::test]
@@ -138,4 +138,37 @@ async fn other_messages_that_were_dropped_do_not_count_as_the_release() {
         owner.queue.put(PARTITION, &[&"x".repeat(600)]).await;
     }
     assert_eq!(owner.ready().await.unwrap().totals().messages, 1);
+}
+
+#[tokio::test]
+async fn a_chain_ends_at_its_first_rejection_or_failed_write() {
+    let rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let put = |chain: &PutChain, values: &[&str]| NewPut::new(0, batch("t", values), None).in_chain(Some(chain.clone()));
+    let [a, b] = [(); 2].map(|()| PutChain::default());
+    let group = vec![put(&a, &["a"]), put(&a, &[]), put(&b, &["b"]), put(&a, &["after a rejection"])];
+    let results = owner.ready().await.unwrap().put(group, START_MS, |_| true).await.unwrap();
+    let rejections: Vec<_> = results.into_iter().map(Result::err).collect();
+    assert_eq!(rejections, [None, Some(Rejection::Invalid), None, Some(Rejection::EarlierFailed)]);
+    rig.simulated.set_free_bytes(Some(0));
+    owner.schedule.put(vec![put(&b, &["no room"])], START_MS, |_| true).await.unwrap_err();
+    rig.simulated.set_free_bytes(None);
+    let group = vec![put(&a, &["later"]), put(&b, &["later"])];
+    let results = owner.ready().await.unwrap().put(group, START_MS, |_| true).await.unwrap();
+    assert_eq!(results, [Err(Rejection::EarlierFailed); 2]);
+    assert_eq!(owner.schedule.totals().messages, 2);
+}
+
+#[tokio::test]
+async fn a_repeat_may_match_by_the_hash_of_another_release() {
+    let rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let key = |content| PutKey::new(1, content, START_MS + 1000);
+    for (key, expected) in
+        [(key(1), Ok(false)), (key(2).also_matching([3, 1]), Ok(true)), (key(2).also_matching([3, 4]), Err(Rejection::KeyReused))]
+    {
+        let put = NewPut::new(0, batch("t", &["a"]), Some(key));
+        let results = owner.ready().await.unwrap().put(vec![put], START_MS, |_| true).await.unwrap();
+        assert_eq!(results[0].map(|put| put.duplicate), expected);
+    }
 }

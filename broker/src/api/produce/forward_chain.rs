@@ -1,0 +1,84 @@
+//! Forwards the delayed puts of one key together. They form a chain at their owner too, which stores them in one write.
+
+use hqueue_protocol::generated::TErrorReason;
+use hqueue_protocol::stored::PublishOutcome;
+use hqueue_storage::delayed::{GROUP_BYTES, GROUP_PUTS};
+
+use super::append::{PutReceipt, rejected};
+use super::bundler::{Bundler, Delivery, parcel_bytes};
+use super::chain::{Chain, earlier_failed};
+use super::place::{DeferredPut, Placer};
+use crate::catalog::Queue;
+use crate::peer::{Origin, Peer, PeerError, Route};
+
+/// Removes the requests that get an outcome from the chain. The rest is not stored, and has to follow its route step by step.
+pub(super) async fn forward_chain(
+    placer: &Placer,
+    queue: &Queue,
+    bundler: &Bundler,
+    chain: &mut Chain,
+) -> Vec<(usize, PublishOutcome)> {
+    let mut outcomes = Vec::new();
+    while let Some((partition, peer)) = owner_of(placer, queue, chain) {
+        let puts = next_group(chain);
+        if puts.is_empty() {
+            break;
+        }
+        let mut deliveries = bundler.send_all(&peer, &puts).await;
+        let stored = deliveries.iter().take_while(|delivery| matches!(delivery, Ok(Some(_)))).count();
+        let is_returned = deliveries.get(stored).zip(puts.get(stored)).is_some_and(|(delivery, put)| may_resend(delivery, put));
+        let has_failed = stored < puts.len() && !is_returned;
+        // Each put that was sent keeps its own error, because it may be stored.
+        let finished = if has_failed { chain.requests.len() } else { stored };
+        deliveries.resize(finished, Ok(None));
+        for ((index, _), delivery) in chain.requests.drain(..finished).zip(deliveries) {
+            let outcome = match delivery.map_err(|error| error.refusal).and_then(|result| result.ok_or_else(earlier_failed)) {
+                Ok(result) => Ok(PutReceipt::forwarded(queue, result).into()),
+                Err(refusal) => Err((rejected(queue, refusal).into(), Some(partition))),
+            };
+            outcomes.push((index, outcome));
+        }
+        if stored > 0 {
+            placer.outages.end(peer.address());
+        }
+        chain.steps.drain(..stored);
+        if has_failed {
+            *chain = Chain::default();
+        }
+        if is_returned {
+            break;
+        }
+    }
+    outcomes
+}
+
+/// The chain's partition and its owner, if several puts can be sent there now.
+fn owner_of(placer: &Placer, queue: &Queue, chain: &Chain) -> Option<(i16, Peer)> {
+    let [first, _, ..] = chain.steps.as_slice() else { return None };
+    if first.put.context.origin == Origin::Broker || !chain.is_all_delayed(queue) || !placer.owners_take_delayed_batches() {
+        return None;
+    }
+    let partition = placer.pick(Origin::Client, queue, Some(first.put.requested?), &[]).ok()?;
+    let Route::Remote(address) = placer.broker.router.put_route(queue, partition) else { return None };
+    Some((partition, placer.broker.router.peer_for(queue, &address).ok()?))
+}
+
+/// As many of the first puts as the owner writes at once. There are none if the first is larger than that.
+fn next_group(chain: &Chain) -> Vec<&DeferredPut> {
+    let mut bytes = 0;
+    let fits = |put: &&DeferredPut| {
+        bytes += parcel_bytes(put);
+        bytes <= GROUP_BYTES
+    };
+    chain.steps.iter().map(|step| &step.put).take(GROUP_PUTS).take_while(fits).collect()
+}
+
+/// Whether the put is certainly not stored, and only its route was at fault.
+fn may_resend(delivery: &Delivery, put: &DeferredPut) -> bool {
+    match delivery {
+        Ok(result) => result.is_none(),
+        Err(PeerError { refusal, unsent }) => {
+            *unsent || refusal.reason == Some(TErrorReason::NOT_OWNER) || put.is_outdated_by(refusal)
+        }
+    }
+}
