@@ -44,11 +44,21 @@ _pack_result_head = struct.Struct(">bhqbhi").pack
 Listener = Callable[[Any], object]
 
 
+class AcknowledgedFailure(Exception):
+    """Consumes a worker's message, but has the broker count and list its job as failed."""
+
+    def __init__(self, reason: str, trace: str | None = None) -> None:
+        super().__init__(reason)
+        self.trace = _trace.shortened(trace) if trace else None
+
+
 class Push:
     _stack_trace: str | None = None
     """A default of the class, so that a push that succeeds spends nothing on it."""
     _is_failure_located = True
     """False if a batch has failed without saying at which message."""
+    _is_failure_acknowledged = False
+    """The failure is that of the last consumed message."""
     on_progress: "Callable[[Push], None] | None" = None
     """Called on the listener's thread when a partial result is due."""
 
@@ -145,7 +155,7 @@ class Push:
         """Returns a TPushResult that keeps all unfinished messages, unless nothing changes or the last result is about to follow."""
         # The listener is still counting, so this is read only once.
         consumed = self.consumed
-        return self._report_up_to(consumed, recent) if self.reported < consumed < self.end else None
+        return self._report_up_to(consumed, recent) if self.reported < consumed < self.end and not self._is_failure_acknowledged else None
 
     def _report_up_to(self, index: int, recent: _finished.Recent) -> bytes:
         messages = self.messages[self.reported : index]
@@ -163,7 +173,7 @@ class Push:
             return
         if self.consumed > self.reported:
             results.add(_finished.consumed(now, self.partition, self.epoch, self.messages[self.reported : self.consumed]))
-        if self._failure != _BUSY and self._is_failure_located and self.consumed < self.end:
+        if self._failure != _BUSY and self._is_failure_located and not self._is_failure_acknowledged and self.consumed < self.end:
             results.add(_finished.failed(now, self.partition, self.epoch, self.messages[self.consumed], self._failure, self._reason))
 
     def run(self, listener: Listener) -> None:
@@ -237,6 +247,9 @@ class Push:
             self.consumed = len(self.messages)
 
     def _fail(self, error: BaseException) -> None:
+        if isinstance(error, AcknowledgedFailure):
+            self._acknowledge_failure(error)
+            return
         raised = error
         remaining = len(self.messages) - self.consumed
         is_located = not self._is_batch or remaining == 1
@@ -259,6 +272,14 @@ class Push:
             self._failure, self._reason = _FAILED, f"{type(error).__name__}: {text}".removesuffix(": ")
         run_logged(functools.partial(self._log_failure, error))
 
+    def _acknowledge_failure(self, failure: AcknowledgedFailure) -> None:
+        # This comes first, so that the I/O thread cannot report the message as mere progress.
+        self._is_failure_acknowledged = True
+        self.consumed += 1
+        self._reason = str(failure)
+        self._stack_trace = failure.trace
+        self._failure = _FAILED
+
     def _log_failure(self, error: BaseException) -> None:
         message = self.messages[self.consumed]
         is_final = self._failure == _REJECTED or self.job._is_last_attempt
@@ -272,9 +293,9 @@ class Push:
         """The encoded TPushResult."""
         consumed = self.consumed
         fields = _pack_result_head(I64, PUSH_RESULT_PUSH_ID, self.id, I32, PUSH_RESULT_CONSUMED, consumed - self.reported)
-        if self.is_given_back:
+        if self.is_given_back or self._is_failure_acknowledged:
             fields += _encode.number(PUSH_RESULT_KEPT, I32, 0)
-        elif consumed < self.end:
+        if self._is_failure_acknowledged or (consumed < self.end and not self.is_given_back):
             reason = _encode.shortened(self._reason, _MAX_REASON_BYTES)
             fields += (
                 _encode.number(PUSH_RESULT_FAILURE, I32, self._failure)

@@ -64,7 +64,7 @@ class Shop:
 
     def start(self, *command, **variables):
         environment = os.environ | {"SHOP_SETTINGS": json.dumps(self.settings), "C_FORCE_ROOT": "1"} | variables
-        environment["PYTHONPATH"] = str(Path(__file__).parent)
+        environment["PYTHONPATH"] = os.pathsep.join(filter(None, [str(Path(__file__).parent), os.environ.get("PYTHONPATH")]))
         environment["PATH"] = f"{Path(sys.executable).parent}:{environment['PATH']}"
         self._programs.append(Program(command, self._directory / f"{len(self._programs)}.log", environment))
         return self._programs[-1]

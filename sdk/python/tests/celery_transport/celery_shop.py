@@ -6,7 +6,7 @@ import signal
 import time
 
 import celery
-from celery.exceptions import Reject
+from celery.exceptions import Ignore, Reject
 from celery.worker.control import control_command
 
 import hqueue_sdk.celery
@@ -36,8 +36,19 @@ def create(settings):
         return name + "+"
 
     @task
-    def show_redelivered(self):
+    def show_redelivered(self, is_held=False):
         self.backend.client.rpush("begun", f"redelivered={self.request.delivery_info['redelivered']}")
+        while is_held and not self.backend.client.exists("released"):
+            time.sleep(0.1)
+
+    @task
+    def end(self, how):
+        if how == "raise":
+            raise KeyError("vat")
+        if how == "ignore":
+            raise Ignore
+        if how == "retry" and not self.request.retries:
+            raise self.retry(exc=OSError("offline"), countdown=0)
 
     @task
     def nap(self, name):

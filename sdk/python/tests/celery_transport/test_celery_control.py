@@ -2,6 +2,7 @@
 
 import time
 
+import celery
 import pytest
 from celery.exceptions import TaskRevokedError
 from celery_rig import pools
@@ -21,7 +22,8 @@ def test_revoke(shop, pool):
     after_start = shop.step.apply_async(["revoked after the start"], task_id="id")
     wait_until_consumed(shop.broker, "celery")
     assert (before_start.state, after_start.state, shop.begun()) == ("REVOKED", "REVOKED", [])
-    if pool != "threads":
+    # Celery cannot terminate a thread, nor a greenlet in its oldest supported version.
+    if pool == "prefork" or (pool == "gevent" and celery.VERSION >= (5, 7)):
         running = shop.step.delay("terminated", is_held=True)
         shop.begun(1)
         running.revoke(terminate=True)

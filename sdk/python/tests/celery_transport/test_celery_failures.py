@@ -6,6 +6,7 @@ import signal
 import subprocess
 import time
 
+import celery
 import pytest
 from celery_rig import pools
 from helpers import TIMEOUT, rows, wait, wait_until_consumed
@@ -80,13 +81,14 @@ def test_a_task_that_kills_its_child_runs_out_of_attempts(shop):
 @pools("gevent")
 def test_the_task_of_a_killed_worker_runs_again(shop, pool):
     first = shop.worker(pool)
-    result = shop.step.delay("long", is_held=True)
+    wait_until_consumed(shop.broker, "celery")
+    result = shop.app.tasks["show_redelivered"].delay(is_held=True)
     shop.begun(1)
     first.kill()
     shop.release()
     shop.worker(pool)
-    assert result.get(TIMEOUT) == "long+"
-    assert shop.begun() == ["long", "long"]
+    result.get(TIMEOUT)
+    assert shop.begun() == ["redelivered=False", "redelivered=True"]
 
 
 @pytest.fixture
@@ -147,6 +149,8 @@ def test_a_worker_keeps_its_slots_when_celery_reconnects(shop, pool):
 @pools("prefork")
 @pytest.mark.parametrize("expires", [-1, None], ids=["expired", "rejected"])
 def test_a_failing_backend_stops_neither_the_worker_nor_the_key(shop, pool, expires):
+    if expires is None and celery.VERSION < (5, 7):
+        pytest.skip("this version of Celery stores no result for a rejection")
     shop.worker(pool, concurrency=1)
     redis = shop.app.backend.client
     redis.acl_log_reset()

@@ -36,3 +36,16 @@ def test_a_repeat_at_the_first_attempt_is_marked_as_redelivered(shop):
     wait_until_consumed(shop.broker, "celery")
     shop.broker.run("seek", "celery", "celery", "earliest")
     assert shop.begun(2) == ["redelivered=False", "redelivered=True"]
+
+
+def test_celery_skips_a_task_whose_worker_died_after_storing_its_result(shop):
+    shop.settings["worker_deduplicate_successful_tasks"] = True
+    first = shop.worker()
+    result = shop.step.delay("once", is_held=True)
+    shop.begun(1)
+    shop.app.backend.mark_as_done(result.id, "once+")
+    first.kill()
+    shop.release()
+    shop.worker()
+    wait_until_consumed(shop.broker, "celery")
+    assert shop.begun() == ["once"]

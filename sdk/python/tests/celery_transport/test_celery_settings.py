@@ -25,8 +25,47 @@ def test_several_brokers_and_a_prefix(shop, separator):
     assert {each["name"]: each["partitions"] for each in rows(shop.broker, "list")[0]["queues"]} == {"shop-celery": 2, "shop-celery.control": 1}
 
 
+def test_options_in_the_url_come_first(shop):
+    shop.settings["broker_url"] += "/?queue_prefix=url-&partitions=3&tls=false&ttl=3600&retry_for=45"
+    shop.settings["broker_transport_options"] = {"queue_prefix": "code-", "retry_for": -1}
+    shop.step.delay("a")
+    assert {each["name"]: each["partitions"] for each in rows(shop.broker, "list")[0]["queues"]} == {"url-celery": 3}
+
+
+def test_bad_options_in_the_url_are_refused(shop):
+    for query, error in {"retry=3": "unknown option 'retry'", "retry_for=": "invalid retry_for", "token=secret": "token_file"}.items():
+        with shop.app.connection_for_write(f"{shop.broker.url}?{query}") as connection:
+            assert "secret" not in connection.as_uri()
+            with pytest.raises(ImproperlyConfigured, match=error):
+                connection.connect()
+
+
+def test_a_program_needs_no_import(shop, tmp_path):
+    def output(*command, code=0, **variables):
+        program = shop.start(*command, **variables)
+        assert program.process.wait(TIMEOUT) == code
+        return program.output
+
+    url = shop.broker.url
+    loader = "hqueue_sdk.celery:Loader"
+    assert f"connected to {url}" in output("celery", "-b", url, "hqueue")
+    assert "does not start with hqueue://" in output("celery", "-b", "memory://", "hqueue", code=1)
+    output("celery", "-b", url, "call", "command")
+    output("python", "-c", "import celery; celery.Celery(broker='memory://').send_task('own')", CELERY_LOADER=loader, CELERY_BROKER_URL=url)
+    (tmp_path / "celeryconfig.py").write_text("task_default_queue = 'configured'")
+    output("python", "-c", "import celery; celery.current_app.send_task('fallback')", CELERY_LOADER=loader, CELERY_BROKER_URL=url)
+    assert sorted(each["topic"] for each in rows(shop.broker, "scan", "celery")) == ["command", "own"]
+    assert [each["topic"] for each in rows(shop.broker, "scan", "configured")] == ["fallback"]
+
+
+def test_the_documented_size_limit(shop):
+    shop.step.delay("a" * 3_100_000)
+    with pytest.raises(OperationalError, match="too large"):
+        shop.step.delay("a" * 3_200_000)
+
+
 def test_an_outage_is_an_operational_error(shop):
-    shop.settings["broker_transport_options"] = {"retry_for": 5}
+    shop.settings["broker_url"] += "?retry_for=5"
     shop.step.delay("before")
     shop.broker.kill()
     with pytest.raises(OperationalError, match=shop.broker.address):

@@ -92,6 +92,7 @@ def test_a_task_that_raises_can_be_redriven(shop):
     result = shop.step.delay("a")
     wait_until_consumed(shop.broker, "celery")
     assert result.failed()
+    assert "Celery has rejected the task: ResponseError" in str(rows(shop.broker, "dlq", "list", "celery", "celery"))
     redis.delete("begun")
     shop.broker.run("dlq", "redrive", "celery", "celery", "--yes")
     assert shop.begun(1) == ["a"]

@@ -149,13 +149,16 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         raise NotImplementedError("HQueue's transport does not support basic_get: use a consumer")
 
     def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
-        self.settle(delivery_tag, None)
+        self.settle(delivery_tag, self.unsettled.failures.get(delivery_tag))
 
     def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
-        self.settle(delivery_tag, Requeued("Celery has requeued the task") if requeue else Reject("Celery has rejected the task"))
+        failure = self.unsettled.failures.get(delivery_tag)
+        cause = f": {failure}" if failure else ""
+        error = Requeued(f"Celery has requeued the task{cause}") if requeue else Reject(f"Celery has rejected the task{cause}")
+        self.settle(delivery_tag, error)
 
     def settle(self, tag: str, failure: Exception | None) -> None:
-        self.unsettled.requests.pop(tag, None)
+        self.unsettled.remove(tag)
         for consumer in self._unfinished:
             consumer.settle(tag, failure)
 

@@ -32,6 +32,10 @@ class Inbox:
         self._items.append(item)
         self._wake()
 
+    def interrupt(self) -> None:
+        """Makes `deliver_one` return, so that the loop turns to its other work."""
+        self.put(lambda: True)
+
     def fail(self, error: Error) -> None:
         """Makes the loop reconnect, because one of its sources has died."""
 

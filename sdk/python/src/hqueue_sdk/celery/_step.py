@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from celery import bootsteps
+from celery import VERSION, bootsteps
 from celery.exceptions import ImproperlyConfigured
 from celery.signals import task_received
 from kombu.utils.compat import detect_environment
@@ -15,10 +15,16 @@ from ._revocations import Revocations
 from ._unsettled import SWEEP_SECONDS
 
 
+def _pool_size(pool: Any) -> int:
+    """In earlier versions of Celery, `num_processes` counts only the greenlets that are running."""
+    size: int = pool._pool.size if pool.is_green and VERSION < (5, 7) else pool.num_processes
+    return size
+
+
 def _slots(consumer: Any) -> int:
     """Each slot can need a thread, so only the pool's own size takes them beyond one subscriber's limit."""
     autoscaler = getattr(consumer.controller, "autoscaler", None)
-    size: int = autoscaler.max_concurrency if autoscaler else consumer.pool.num_processes
+    size: int = autoscaler.max_concurrency if autoscaler else _pool_size(consumer.pool)
     prefetch: int = max(size, 1) * consumer.prefetch_multiplier
     return max(size, min(prefetch or MAX_CONNECTIONS, MAX_CONNECTIONS))
 
@@ -26,7 +32,19 @@ def _slots(consumer: Any) -> int:
 def _note_request(request: Any, **_: object) -> None:
     message = request.message
     if isinstance(message.channel, Channel):
-        message.channel.unsettled.requests[message.delivery_tag] = request
+        message.channel.unsettled.add(message.delivery_tag, request)
+
+
+def _wake_for_acknowledgements(consumer: Any) -> None:
+    """Before 5.7, the acknowledgement of a thread or greenlet can wait for seconds until Celery's loop wakes, and keeps its slot meanwhile."""
+    inbox = consumer.connection.transport.inbox
+
+    def call_soon(*args: object, **kwargs: object) -> object:
+        promise = type(consumer).call_soon(consumer, *args, **kwargs)
+        inbox.interrupt()
+        return promise
+
+    consumer.call_soon = call_soon
 
 
 class HQueue(bootsteps.StartStopStep):  # type: ignore[misc]
@@ -45,6 +63,8 @@ class HQueue(bootsteps.StartStopStep):  # type: ignore[misc]
         channel.tasks = consumer.app.tasks
         channel.worker_slots = lambda: _slots(consumer)
         channel.basic_qos()
+        if VERSION < (5, 7):
+            _wake_for_acknowledgements(consumer)
         task_received.connect(_note_request)
         self._sweeps = consumer.timer.call_repeatedly(SWEEP_SECONDS, channel.unsettled.sweep)
         if consumer.app.conf.worker_enable_remote_control:

@@ -77,5 +77,5 @@ class Transport(virtual.Transport):  # type: ignore[misc]
             raise TimeoutError
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
-        """kombu cannot parse several addresses. A password is refused later, but must not reach the log first."""
-        return uri if include_password else re.sub(r"//.*@", f"//{mask}@", uri)
+        """kombu cannot parse several addresses. A password or token is refused later, but must not reach the log first."""
+        return uri if include_password else re.sub(r"(?<=//).*(?=@)|(?<=[?&]token=)[^&]*", mask, uri)

@@ -1,24 +1,43 @@
-"""Requeues the tasks that Celery has ended but not settled, as when the result backend fails during a rejection.
+"""The tasks that Celery has received but not settled, with their failures.
 
+Those that have ended are requeued, as when the result backend fails during a rejection.
 There is no visibility timeout, so such a task would keep its slot and block its key until the worker stops.
 """
 
+import functools
 from typing import Any
 
 from celery.worker import state
+
+from .._push import AcknowledgedFailure
+from . import _outcomes
 
 SWEEP_SECONDS = 5
 
 
 class Unsettled:
     def __init__(self) -> None:
-        self.requests: dict[str, Any] = {}
+        self._requests: dict[str, Any] = {}
         """Celery's requests by delivery tag."""
+        self.failures: dict[str, AcknowledgedFailure] = {}
         self._ended: set[str] = set()
+
+    def add(self, tag: str, request: Any) -> None:
+        self._requests[tag] = request
+        if request.task.acks_late:
+            _outcomes.watch(request, functools.partial(self._note_failure, tag))
+
+    def remove(self, tag: str) -> None:
+        self._requests.pop(tag, None)
+        self.failures.pop(tag, None)
+
+    def _note_failure(self, tag: str, failure: AcknowledgedFailure) -> None:
+        if tag in self._requests:
+            self.failures[tag] = failure
 
     def sweep(self) -> None:
         """Leaves Celery the time between two sweeps to settle a task itself."""
-        ended = {tag: each for tag, each in self.requests.copy().items() if each.time_start and each not in state.active_requests}
+        ended = {tag: each for tag, each in self._requests.copy().items() if each.time_start and each not in state.active_requests}
         for tag in self._ended & ended.keys():
             ended[tag].reject(requeue=True)
         self._ended = set(ended)
