@@ -36,8 +36,21 @@ use hqueue_protocol::text::sanitized;
 use crate::command::{Arguments, Invocation};
 use crate::failure::Failure;
 
+/// Replaces clap's suggestion, which goes by spelling, if the table knows what the unknown command stands for.
+fn suggest_commands(error: &mut clap::Error) {
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else { return };
+    // An unknown action, as in `hqueue auth revoke`, is not about jobs.
+    if std::env::args_os().nth(1).is_none_or(|command| command != word.as_str()) {
+        return;
+    }
+    let Some(tips) = table::suggestions(word, "hqueue ") else { return };
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips.into_iter().map(Into::into).collect()));
+}
+
 /// A usage error quotes the argument, which may be huge or hold control characters.
 fn exit_with(mut error: clap::Error) -> ! {
+    suggest_commands(&mut error);
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
         if let Some(ContextValue::String(text)) = error.get(kind) {
             let text = sanitized(text, 200);

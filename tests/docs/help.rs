@@ -73,7 +73,7 @@ fn in_a_folder_of_its_own(example: &str) -> String {
 /// The commands of `hqueue help`: the words in front of their descriptions.
 fn commands() -> Vec<String> {
     let done = run(["help"], b"");
-    let lines = done.text().lines().skip_while(|line| !line.starts_with("Queues:"));
+    let lines = done.text().lines().skip_while(|line| !line.starts_with("Usage:"));
     let lines = lines.take_while(|line| !line.starts_with("Options:"));
     lines
         .filter_map(|line| line.strip_prefix("  ")?.split_whitespace().next())

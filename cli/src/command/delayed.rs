@@ -26,7 +26,7 @@ use crate::{progress, values};
 
 const PAGE: u16 = 2000;
 
-/// List or cancel delayed messages and schedules.
+/// List or cancel delayed jobs, delayed messages and schedules.
 ///
 /// `list` prints HANDLE, DUE TIME, PARTITION, MESSAGES, BYTES and TOPIC of each pending put, earliest first. A named put also has its
 /// NAME, KEY and SCHEDULE. `cancel` fails for a put that was already released or cancelled. To delay a message, use `put --delay` or

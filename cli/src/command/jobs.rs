@@ -21,7 +21,7 @@ use crate::values;
 /// Leaves room for the error on a wide terminal. The JSON has more.
 const ARGUMENT_CHARS: usize = 48;
 
-/// List the messages that a subscriber is running, and those that wait for another attempt.
+/// List the running jobs with their workers, and the jobs that wait for a retry.
 ///
 /// Running messages come first, the oldest at the top, with their worker and age. They are followed by the messages that have failed or
 /// were deferred, in the order in which they are due. MESSAGES counts the call, or the message and those ordered after it. A

@@ -64,7 +64,10 @@ use clap::{Parser, Subcommand};
 
 use crate::failure::Failure;
 
-/// HQueue: a persistent message queue that pushes.
+/// HQueue: a persistent message queue that pushes background jobs, webhooks and messages.
+///
+/// Start a broker with `hqueue standalone`. You write tasks and run workers with an SDK. Their subscriber is named `tasks`, as in
+/// `hqueue dlq list QUEUE tasks`.
 ///
 /// Data goes to standard output, everything else to standard error. Exit codes: 0 success; 1 rejected by a broker, or failed; 2
 /// usage error, such as an unknown flag, an invalid name or value, or a missing --yes.

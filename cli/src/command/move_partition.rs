@@ -9,8 +9,9 @@ use crate::values;
 
 /// Move a partition to another broker (PostgreSQL or HBase only).
 ///
-/// Calls in flight finish first, so nothing is delivered twice. The command returns when the other broker owns the partition. It
-/// stays there until a broker joins or leaves and the balancer, if it is on, rebalances all queues.
+/// Running jobs and slow calls continue during the move, and the new owner applies their results, so normally nothing is delivered
+/// twice. The command returns when the other broker owns the partition.
+/// It stays there until a broker joins or leaves and the balancer, if it is on, rebalances all queues.
 #[derive(Args, Debug)]
 pub(crate) struct Move {
     #[arg(value_parser = values::queue)]

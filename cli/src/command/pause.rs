@@ -12,7 +12,9 @@ use crate::output::topic_list;
 use crate::stderr::note;
 use crate::values;
 
-/// Pause delivery to a subscriber. Calls in flight finish, and `unpause` ends the pause.
+/// Pause one task, or all delivery to a subscriber.
+///
+/// Calls in flight finish, and `unpause` ends the pause.
 #[derive(Args, Debug)]
 pub(crate) struct Pause {
     #[arg(value_parser = values::queue)]

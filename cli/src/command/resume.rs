@@ -14,7 +14,10 @@ use crate::failure::Failure;
 use crate::stderr::say;
 use crate::values;
 
-/// Resume delivery to a subscriber, end all its waits, and retry a blocking message from attempt 0. Partitions that are offline follow when they return.
+/// Retry now: end the waits of a job, a task, a key or a whole subscriber.
+///
+/// For a whole subscriber, it also ends a pause, and retries a blocking message from attempt 0. Partitions that are offline follow when
+/// they return.
 ///
 /// With --topic or --key, it ends only the waits of those messages, and leaves a pause in place. An empty key selects the messages that
 /// have none. To end only a pause, use `unpause`.

@@ -19,10 +19,10 @@ use crate::stderr::{note, say};
 use crate::stdout::stdout;
 use crate::values;
 
-/// Dead-letter the message that blocks a partition, a running job, or the whole backlog of a task or key.
+/// Make dead letters of a job, a blocking message, or the backlog of a task or key.
 ///
 /// With --partition, it takes the oldest message that has failed, is waiting for a retry or is of an unknown task, and fails if there is
-/// none. No other message is skipped or replayed. `dlq redrive` delivers skipped messages again.
+/// none. No other message is affected. `dlq redrive` delivers the dead letters again.
 ///
 /// With --topic or --key, it takes all matching messages that are unfinished now, in every partition. Later ones are delivered as usual,
 /// and so are delayed ones, which `delayed cancel` deletes. An empty key selects the messages that have none.

@@ -17,7 +17,7 @@ use crate::values;
 /// Queues that are asked after at once.
 const AT_ONCE: usize = 16;
 
-/// Show brokers and queues, or the partitions and subscriptions of one queue.
+/// Show brokers and queues, or one queue's backlog, subscribers, tasks and workers.
 ///
 /// Problems are listed at the end, the worst first: for example offline partitions, subscribers that make no progress, failing tasks
 /// and stored dead letters. Notices, such as a pause, may be intended. DEAD-LETTERED counts since the brokers started.

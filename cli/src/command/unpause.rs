@@ -12,7 +12,9 @@ use crate::output::topic_list;
 use crate::stderr::note;
 use crate::values;
 
-/// End the pause of a subscriber. Waiting messages keep their due times and attempts.
+/// End the pause of a task or a subscriber.
+///
+/// Waiting messages keep their due times and attempts.
 #[derive(Args, Debug)]
 pub(crate) struct Unpause {
     #[arg(value_parser = values::queue)]

@@ -176,6 +176,9 @@ fn entry(name: &Word) -> Result<&'static Entry, LineError> {
             Err(LineError::new(name.at.clone(), message))
         }
         None => {
+            if let Some(tips) = table::suggestions(&text, "") {
+                return Err(LineError::new(name.at.clone(), format!("unknown command {text}; {}", tips.join("; "))));
+            }
             let names = ENTRIES.iter().filter(|entry| entry.in_shell()).map(|entry| entry.name);
             let nearest = nearest(&text, names).unwrap_or_default();
             Err(LineError::new(name.at.clone(), format!("unknown command {text}; did you mean {nearest}?")))

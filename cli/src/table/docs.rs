@@ -25,7 +25,7 @@ spaces around it.
 | Duration | `500ms`, `1.5s`, `1h30m`, `7d`, `2 weeks` | A day is 24 hours. Months and years are rejected, and so is the ambiguous `1M`. |
 | Size | `4096`, `1GB`, `10 MiB` | `kB`, `MB` and `GB` are powers of 1000; `KiB`, `MiB` and `GiB` are powers of 1024. The `B` is optional. |
 | Position | `earliest`; `latest` or `now`; `-10m`, `2026-03-29T02:30:00Z`, `1700000000000`, `1700000000000:12` | `latest` is after the newest message. A time needs a date and a zone. A number is milliseconds since 1970. |
-| Job id | `0-1700000000000-12`, or the handle of a delayed put | It takes the place of a partition and a message id, also as a position of `seek` and `scan`. [History](history.md) explains it. |
+| Job id | `0-1700000000000-12`, or the handle of a delayed put | It takes the place of a partition and a message id, also as a position of `seek` and `scan`. [A job's life](job-life.md) explains it. |
 | Keyword | `json`, `drop-oldest` | Letter case is ignored. |
 | Topic | `orders` | Always literal: `--topic a,b` and `--topic '*'` each name one topic, and print a warning. |
 | Pasted text | `—delay`, `“a”` | A flag with a typographic dash is rejected. Curly quotes and invisible characters print a warning, except after `--`. |

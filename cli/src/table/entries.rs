@@ -29,9 +29,8 @@ const fn of_queue(name: &'static str, group: Group, original_example: &'static s
     Entry { name, group, scope: Scope::Everywhere, original: form, original_example, example, destroys: false }
 }
 
-const fn of_subscriber(name: &'static str, original_example: &'static str, example: &'static str) -> Entry {
+const fn of_subscriber(name: &'static str, group: Group, original_example: &'static str, example: &'static str) -> Entry {
     let form = original(&[QUEUE, SUBSCRIBER], Dictionary::None);
-    let group = Group::Subscribers;
     Entry { name, group, scope: Scope::Everywhere, original: form, original_example, example, destroys: false }
 }
 
@@ -41,6 +40,35 @@ const fn plain(name: &'static str, group: Group, scope: Scope, example: &'static
 }
 
 pub(crate) const ENTRIES: &[Entry] = &[
+    plain("standalone", Group::Start, Scope::CommandLine, "standalone --data ./hqueue-data"),
+    plain("broker", Group::Start, Scope::CommandLine, "broker --zookeeper zk1:2181,zk2:2181,zk3:2181/hqueue"),
+    plain("demo", Group::Start, Scope::CommandLine, "demo README.md"),
+    Entry {
+        name: "status",
+        group: Group::Jobs,
+        scope: Scope::Everywhere,
+        original: original(&[QUEUE.optional()], Dictionary::None),
+        original_example: "status 'q1'",
+        example: "status q1",
+        destroys: false,
+    },
+    plain("job", Group::Jobs, Scope::Everywhere, "job q1 0-1700000000000-0"),
+    plain("jobs", Group::Jobs, Scope::Everywhere, "jobs q1 mailer"),
+    plain("attempts", Group::Jobs, Scope::Everywhere, "attempts q1 mailer --outcome failed"),
+    Entry { destroys: true, ..plain("dlq", Group::Jobs, Scope::Everywhere, "dlq redrive q1 mailer") },
+    Entry { destroys: true, ..plain("delayed", Group::Jobs, Scope::Everywhere, "delayed cancel q1 --topic reminder") },
+    of_subscriber("pause", Group::Jobs, "pause 'q1', 'mailer'", "pause q1 mailer"),
+    of_subscriber("unpause", Group::Jobs, "unpause 'q1', 'mailer'", "unpause q1 mailer"),
+    of_subscriber("resume", Group::Jobs, "resume 'q1', 'mailer'", "resume q1 mailer"),
+    Entry {
+        name: "skip",
+        group: Group::Jobs,
+        scope: Scope::Everywhere,
+        original: original(&[QUEUE, SUBSCRIBER, word("PARTITION", Kind::Bare).flag("partition")], Dictionary::Flags),
+        original_example: "skip 'q1', 'mailer', 3",
+        example: "skip q1 mailer --partition 3",
+        destroys: true,
+    },
     Entry {
         name: "create",
         group: Group::Queues,
@@ -100,7 +128,6 @@ pub(crate) const ENTRIES: &[Entry] = &[
         destroys: false,
     },
     plain("import", Group::Messages, Scope::Everywhere, "import q1 messages.jsonl"),
-    Entry { destroys: true, ..plain("delayed", Group::Messages, Scope::Everywhere, "delayed cancel q1 --topic reminder") },
     plain("poll", Group::Messages, Scope::Everywhere, "poll q1 --name s1 --from earliest --max 100"),
     plain("subscribe", Group::Messages, Scope::Everywhere, "subscribe q1 --name s1 --from earliest"),
     Entry {
@@ -123,13 +150,15 @@ pub(crate) const ENTRIES: &[Entry] = &[
     },
     Entry {
         destroys: true,
-        ..of_subscriber("delete_subscriber", "delete_subscriber 'q1', 'mailer'", "delete_subscriber q1 mailer")
+        ..of_subscriber(
+            "delete_subscriber",
+            Group::Subscribers,
+            "delete_subscriber 'q1', 'mailer'",
+            "delete_subscriber q1 mailer",
+        )
     },
     of_queue("list_subscribers", Group::Subscribers, "list_subscribers 'q1'", "list_subscribers q1"),
     plain("check", Group::Subscribers, Scope::Everywhere, "check 127.0.0.1:9500 --idle 2s"),
-    of_subscriber("pause", "pause 'q1', 'mailer'", "pause q1 mailer"),
-    of_subscriber("unpause", "unpause 'q1', 'mailer'", "unpause q1 mailer"),
-    of_subscriber("resume", "resume 'q1', 'mailer'", "resume q1 mailer"),
     Entry {
         name: "seek",
         group: Group::Subscribers,
@@ -143,15 +172,6 @@ pub(crate) const ENTRIES: &[Entry] = &[
         destroys: false,
     },
     Entry {
-        name: "skip",
-        group: Group::Subscribers,
-        scope: Scope::Everywhere,
-        original: original(&[QUEUE, SUBSCRIBER, word("PARTITION", Kind::Bare).flag("partition")], Dictionary::Flags),
-        original_example: "skip 'q1', 'mailer', 3",
-        example: "skip q1 mailer --partition 3",
-        destroys: true,
-    },
-    Entry {
         name: "explain",
         group: Group::Subscribers,
         scope: Scope::Everywhere,
@@ -160,27 +180,11 @@ pub(crate) const ENTRIES: &[Entry] = &[
         example: "explain q1 0 1700000000000:0 --name mailer",
         destroys: false,
     },
-    plain("job", Group::Subscribers, Scope::Everywhere, "job q1 0-1700000000000-0"),
-    plain("jobs", Group::Subscribers, Scope::Everywhere, "jobs q1 mailer"),
-    plain("attempts", Group::Subscribers, Scope::Everywhere, "attempts q1 mailer --outcome failed"),
     plain("resend", Group::Subscribers, Scope::Everywhere, "resend q1 mailer 0 1700000000000:0"),
-    Entry { destroys: true, ..plain("dlq", Group::Subscribers, Scope::Everywhere, "dlq redrive q1 mailer") },
-    Entry {
-        name: "status",
-        group: Group::Brokers,
-        scope: Scope::Everywhere,
-        original: original(&[QUEUE.optional()], Dictionary::None),
-        original_example: "status 'q1'",
-        example: "status q1",
-        destroys: false,
-    },
     of_queue("locations", Group::Brokers, "locations 'q1'", "locations q1"),
     plain("move", Group::Brokers, Scope::Everywhere, "move q1 3 127.0.0.1:9190"),
     plain("balancer", Group::Brokers, Scope::Everywhere, "balancer status"),
     Entry { destroys: true, ..plain("decommission", Group::Brokers, Scope::Everywhere, "decommission broker-7d9f2c1e") },
-    plain("demo", Group::Brokers, Scope::CommandLine, "demo README.md"),
-    plain("standalone", Group::Brokers, Scope::CommandLine, "standalone --data ./hqueue-data"),
-    plain("broker", Group::Brokers, Scope::CommandLine, "broker --zookeeper zk1:2181,zk2:2181,zk3:2181/hqueue"),
     plain("outbox", Group::Brokers, Scope::CommandLine, "outbox sql"),
     plain("auth", Group::Brokers, Scope::CommandLine, "auth init ./security --host mq1.example.com"),
     plain("backup", Group::Brokers, Scope::CommandLine, "backup ./hqueue-backup"),

@@ -4,11 +4,13 @@
 mod docs;
 mod entries;
 mod help;
+mod suggestions;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use self::entries::ENTRIES;
 pub(crate) use self::help::{command_line, has_action, help_words, in_shell, overview};
+pub(crate) use self::suggestions::suggestions;
 
 use std::fmt::Write;
 
@@ -31,6 +33,8 @@ pub(crate) struct Entry {
 /// Under which heading a command stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Group {
+    Start,
+    Jobs,
     Queues,
     Messages,
     Subscribers,
@@ -39,10 +43,13 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 5] = [Self::Queues, Self::Messages, Self::Subscribers, Self::Brokers, Self::Shell];
+    pub(crate) const ALL: [Self; 7] =
+        [Self::Start, Self::Jobs, Self::Queues, Self::Messages, Self::Subscribers, Self::Brokers, Self::Shell];
 
     pub(crate) const fn title(self) -> &'static str {
         match self {
+            Self::Start => "Start a broker",
+            Self::Jobs => "Jobs, tasks and workers",
             Self::Queues => "Queues",
             Self::Messages => "Messages",
             Self::Subscribers => "Subscribers",
