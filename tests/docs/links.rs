@@ -5,7 +5,8 @@ use crate::document::{Document, root};
 #[test]
 fn every_link_leads_to_a_file_and_a_heading() {
     let mut wrong = Vec::new();
-    for document in Document::all() {
+    let for_developers = ["ARCHITECTURE.md", "CONTRIBUTING.md", "zk-layout.md"].map(Document::read);
+    for document in Document::all().into_iter().chain(for_developers) {
         // A call of a generic Go function looks like a link.
         let prose: String = document.text.split("\n```").step_by(2).collect();
         for target in prose.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {

@@ -3,6 +3,7 @@
 //! Their commands are run ([`blocks`] says how they are marked), the examples of `--help` are run, and their tables of metrics and error codes are those
 //! of the program.
 
+mod architecture;
 mod blocks;
 mod commands;
 mod document;
@@ -11,4 +12,5 @@ mod help;
 mod links;
 mod log_lines;
 mod metrics;
+mod readme;
 mod session;
