@@ -1,4 +1,3 @@
-import gc
 import os
 import subprocess
 import tempfile
@@ -6,6 +5,7 @@ from pathlib import Path
 
 import pytest
 import redis
+from celery.backends.redis import ResultConsumer
 from celery_rig import Shop
 from helpers import wait
 
@@ -28,8 +28,8 @@ def redis_socket():
             try:
                 wait(lambda: "ready to accept" in log.read_text().lower())
                 yield path
-                # A result unsubscribes when it is collected, and would keep trying to reconnect.
-                gc.collect()
+                # A result unsubscribes when it is collected, which can be at exit, and would keep trying to reconnect.
+                ResultConsumer.cancel_for = lambda *_: None
             finally:
                 server.kill()
 
