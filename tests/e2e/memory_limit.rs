@@ -43,7 +43,7 @@ fn assert_within_limit(broker: &Broker, phase: &str) {
 }
 
 /// An unoptimized broker maps about 50 MiB of code. Returns what exceeds an allowance for an optimized one.
-fn debug_code_mib(broker: &Broker) -> u64 {
+pub(crate) fn debug_code_mib(broker: &Broker) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
     let mapped_kib: u64 = status.split_whitespace().skip_while(|word| *word != "RssFile:").nth(1).unwrap().parse().unwrap();
     (mapped_kib >> 10).saturating_sub(16)
