@@ -1,4 +1,4 @@
-"""The optional parts of the protocol, the rules that some SDK does not follow yet, and the marks that tie a test to them."""
+"""The optional parts of the protocol, and the marks that tie a test to them."""
 
 import functools
 
@@ -19,24 +19,11 @@ PARTS = frozenset(
         "shared-limit",
     }
 )
-RULES = frozenset(
-    {
-        "auto-commit-warning",
-        "bulk-statements",
-        "dedup-window",
-        "key-order",
-        "named-many",
-        "named-together",
-        "oversized-after-loss",
-        "recorded-repeats",
-        "two-round-trips",
-    }
-)
 
 
-def _checked(parts: set[str], known: frozenset[str] = PARTS) -> frozenset[str]:
-    if unknown := parts - known:
-        raise pytest.UsageError(f"there is no optional part or rule named {', '.join(sorted(unknown))}")
+def _checked(parts: set[str]) -> frozenset[str]:
+    if unknown := parts - PARTS:
+        raise pytest.UsageError(f"there is no optional part named {', '.join(sorted(unknown))}")
     return frozenset(parts)
 
 
@@ -50,20 +37,11 @@ def without(*parts: str) -> pytest.MarkDecorator:
     return pytest.mark.without(*_checked({*parts}))
 
 
-def rule(name: str) -> pytest.MarkDecorator:
-    """Skips a test of the core for an SDK that lists this rule as pending."""
-    return pytest.mark.rule(*_checked({name}, RULES))
-
-
-def omitted_by(language: str) -> frozenset[str]:
-    return _listed(language, "omits", PARTS)
-
-
 @functools.cache
-def _listed(language: str, file: str, known: frozenset[str]) -> frozenset[str]:
-    path = HERE / language / file
+def omitted_by(language: str) -> frozenset[str]:
+    path = HERE / language / "omits"
     lines = path.read_text().splitlines() if path.exists() else []
-    return _checked({part for line in lines if (part := line.partition("#")[0].strip())}, known)
+    return _checked({part for line in lines if (part := line.partition("#")[0].strip())})
 
 
 def select(items: list[pytest.Item]) -> None:
@@ -81,5 +59,3 @@ def select(items: list[pytest.Item]) -> None:
             items.remove(item)
         elif missing := marked(item, "needs") & omitted:
             item.add_marker(pytest.mark.skip(f"the SDK omits {', '.join(sorted(missing))}"))
-        elif pending := marked(item, "rule") & _listed(language, "pending", RULES):
-            item.add_marker(pytest.mark.skip(f"not yet in {language}: {', '.join(sorted(pending))}"))

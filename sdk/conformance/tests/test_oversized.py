@@ -3,12 +3,9 @@
 import json
 
 import pytest
-from parts import rule
 from proxy import Proxy
 from service import Serve, scripts
 from support import Broker, Own, Start
-
-pytestmark = rule("oversized-after-loss")
 
 LARGE = "x" * 2000
 

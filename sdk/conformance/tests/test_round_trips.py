@@ -3,12 +3,9 @@
 import time
 
 import pytest
-from parts import rule
 from proxy import Proxy
 from service import HOUR, Serve, count_delayed, scripts
 from support import Broker, wait
-
-pytestmark = rule("two-round-trips")
 
 PAUSE = 2.5
 """Longer than an idle connection is trusted."""

@@ -1,7 +1,6 @@
 """The order, the window and the recording of jobs with an idempotency key."""
 
 import pytest
-from parts import rule
 from proxy import Proxy
 from service import HOUR, Serve, scripts
 from support import Broker, by_key, key_of
@@ -15,7 +14,6 @@ TRACING_HEADERS = (
 )
 
 
-@rule("key-order")
 def test_jobs_with_and_without_one_keep_the_order_of_their_key(broker: Broker, serve: Serve) -> None:
     values = [f"k{n % 2}.{n}" for n in range(40)]
     jobs = [f"mail {value} key={key_of(value)}" + (f" idempotency={value}" if n % 7 > 3 else "") for n, value in enumerate(values)]
@@ -23,7 +21,6 @@ def test_jobs_with_and_without_one_keep_the_order_of_their_key(broker: Broker, s
     assert by_key(scripts(broker)) == by_key(values)
 
 
-@rule("key-order")
 def test_a_retry_keeps_the_order_of_a_key(broker: Broker, serve: Serve, proxy: Proxy) -> None:
     def drop_once(_: bytes) -> None:
         proxy.on_put = lambda _: None
@@ -37,7 +34,6 @@ def test_a_retry_keeps_the_order_of_a_key(broker: Broker, serve: Serve, proxy: P
     assert scripts(broker) == [str(n) for n in range(20)]
 
 
-@rule("recorded-repeats")
 @pytest.mark.parametrize("is_recorded", [False, True], ids=["broker", "recording"])
 def test_a_repeat_is_a_duplicate_only_with_the_same_content(broker: Broker, serve: Serve, is_recorded: bool) -> None:
     expected = [
@@ -61,14 +57,12 @@ def test_a_repeat_is_a_duplicate_only_with_the_same_content(broker: Broker, serv
     assert scripts(broker) == ([] if is_recorded else ["a"])
 
 
-@rule("dedup-window")
 def test_the_window_applies_to_a_new_queue(broker: Broker, serve: Serve) -> None:
     for window in (HOUR, 2 * HOUR):
         serve(broker.url, "mail", DEDUP_MS=window).enqueue("mail a")
         assert 'dedup-window = "1h"' in broker.run("definitions", "q").splitlines()
 
 
-@rule("dedup-window")
 @pytest.mark.parametrize("window", [119_000, 25 * HOUR])
 def test_a_window_out_of_range_is_refused(broker: Broker, serve: Serve, window: int) -> None:
     web = serve(broker.url, "mail", DEDUP_MS=window).finish(status=1)

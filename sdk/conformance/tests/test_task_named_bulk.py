@@ -3,7 +3,6 @@
 import time
 
 import pytest
-from parts import rule
 from proxy import Proxy
 from service import HOUR, Serve, count_delayed, pending, scripts
 from support import Broker, Own, wait
@@ -24,7 +23,6 @@ def puts(proxy: Proxy) -> list[str]:
     return methods
 
 
-@rule("named-many")
 @pytest.mark.parametrize("options", ["", " key=acme"], ids=["keyless", "one-key"])
 def test_named_jobs_share_a_call(broker: Broker, serve: Serve, proxy: Proxy, options: str) -> None:
     def takes_few_calls() -> bool:
@@ -37,7 +35,6 @@ def test_named_jobs_share_a_call(broker: Broker, serve: Serve, proxy: Proxy, opt
     assert {name: row["key"] for name, row in pending(broker).items()} == {f"n{n}": "acme" if options else f"n{n}" for n in range(COUNT)}
 
 
-@rule("named-together")
 def test_concurrent_named_jobs_share_calls(broker: Broker, serve: Serve, proxy: Proxy) -> None:
     def shares_a_call() -> bool:
         assert web.together(reminders()) == []
@@ -49,7 +46,6 @@ def test_concurrent_named_jobs_share_calls(broker: Broker, serve: Serve, proxy: 
     assert count_delayed(broker) == COUNT
 
 
-@rule("named-many")
 def test_delayed_jobs_of_one_key_share_a_call(broker: Broker, serve: Serve, proxy: Proxy) -> None:
     broker.create_queue("q")
     assert serve(proxy.url, "mail").many(f"mail {n} key=acme delay={HOUR}" for n in range(COUNT)) == ["return", str(COUNT)]

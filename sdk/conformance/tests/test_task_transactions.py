@@ -3,7 +3,6 @@
 import json
 import re
 
-from parts import rule
 from proxy import Proxy
 from service import HOUR, Serve, Service
 
@@ -29,7 +28,6 @@ def test_a_job_in_a_transaction_is_one_statement(serve: Serve, proxy: Proxy) -> 
     assert (len(web.finish().said("statement")), proxy.accepted) == (statements, 0)
 
 
-@rule("bulk-statements")
 def test_a_bulk_call_takes_one_statement_for_each_chunk(serve: Serve, proxy: Proxy) -> None:
     web = serve(proxy.url, "mail")
     values = [f"job.{n}" for n in range(2500)]
@@ -41,7 +39,6 @@ def test_a_bulk_call_takes_one_statement_for_each_chunk(serve: Serve, proxy: Pro
     assert web.finish().logged("not in a transaction") == []
 
 
-@rule("auto-commit-warning")
 def test_jobs_outside_a_transaction_are_written_with_one_warning(serve: Serve, proxy: Proxy) -> None:
     web = serve(proxy.url, "mail")
     web.enqueue("mail a transaction=autocommit", "mail b transaction=autocommit")
