@@ -71,6 +71,7 @@ pub struct Link {
     exclusive: AtomicU32,
     state: Mutex<State>,
     has_news: Notify,
+    has_new_slots: Notify,
     has_output: Notify,
     detached: Notify,
     closed: Notify,
@@ -143,9 +144,13 @@ impl Link {
         self.state.lock().last_heard.is_some_and(|at| at.elapsed() < SILENT_STALL)
     }
 
-    /// Waits until the worker names a job, ends a named one, changes its slots, or begins or ends a silence.
+    /// Waits until the worker names a job, ends a named one, or begins or ends a silence.
     pub async fn news(&self) {
         self.has_news.notified().await;
+    }
+
+    pub async fn slots_changed(&self) {
+        self.has_new_slots.notified().await;
     }
 
     /// The jobs that the worker has named, and that nobody has taken.
@@ -413,7 +418,7 @@ impl Link {
                 if slots > former {
                     state.ramp = Some(Ramp::new(former, Instant::now()));
                 }
-                self.has_news.notify_one();
+                self.has_new_slots.notify_one();
             }
         }
     }

@@ -151,16 +151,29 @@ impl Attachment {
     /// Applies what a worker says about its jobs and slots. It never returns.
     async fn follow_worker(&self) {
         loop {
-            if !self.link.has_reports() {
-                self.link.news().await;
-            } else {
+            tokio::select! {
+                biased;
+                () = self.link.news() => {}
                 // The partition of a named job or a result may arrive later.
-                let _ = timeout(CHECK_INTERVAL, self.link.news()).await;
+                () = sleep(CHECK_INTERVAL), if self.link.has_reports() => {}
+                () = self.follow_slots() => {}
             }
             self.adopt_jobs().await;
-            if let Ok(subscription) = self.queue.subscription(&self.name.subscriber) {
-                subscription.use_slots(self.id);
-            }
+            self.use_slots();
+        }
+    }
+
+    /// The slots can change with every result, which is too often to go through the named jobs. It never returns.
+    async fn follow_slots(&self) {
+        loop {
+            self.link.slots_changed().await;
+            self.use_slots();
+        }
+    }
+
+    fn use_slots(&self) {
+        if let Ok(subscription) = self.queue.subscription(&self.name.subscriber) {
+            subscription.use_slots(self.id);
         }
     }
 
