@@ -30,11 +30,10 @@ pub fn holder<'a>(lanes: &'a Lanes, message: &StoredMessage<'_>) -> Option<(Lane
 
 pub fn reach(lane: &Lane, message: Ordinal) -> Reach {
     let backlog = &lane.backlog;
+    let is_in_patch = backlog.patch().is_some_and(|patch| patch.can_remove(message));
     if backlog.front().is_empty() {
         Reach::Front
-    } else if message == lane.first() || message >= backlog.paged_to() || message < lane.dead_to() {
-        Reach::Ready
-    } else if backlog.patch().is_some_and(|patch| patch.can_remove(message)) {
+    } else if message == lane.first() || message >= backlog.paged_to() || message < lane.dead_to() || is_in_patch {
         Reach::Ready
     } else if lane.is_in_write || backlog.patch().is_some_and(|patch| !patch.ids().is_empty()) {
         Reach::Write

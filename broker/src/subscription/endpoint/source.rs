@@ -91,5 +91,8 @@ pub trait Source: Debug + Send + Sync {
     /// Asks for a write of the checkpoint, which includes the partition's dead letters in a row.
     fn store_checkpoint(self: Arc<Self>);
 
+    /// Notes which worker is running a call, so that the checkpoint can tell the next owner.
+    fn note_job(self: Arc<Self>, batch: &Batch, worker: Option<u64>);
+
     fn notify(self: Arc<Self>, event: Event<'_>);
 }

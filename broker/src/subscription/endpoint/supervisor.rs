@@ -144,9 +144,7 @@ impl Supervisor<'_> {
     }
 
     fn note_worker(&self, worker: Option<u64>) {
-        let batch = &*self.0.batch;
-        let message = (batch.messages == 1).then_some(batch.first);
-        self.0.source.clone().notify(Event::Hold(HoldEvent::Running { call: batch.call, worker, message }));
+        Arc::clone(self.0.source).note_job(self.0.batch, worker);
     }
 
     fn is_unwanted(&self) -> bool {

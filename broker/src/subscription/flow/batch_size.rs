@@ -113,7 +113,8 @@ impl BatchSizer {
         let short_size = fitting(SHORT_CALL);
         self.short_size = short_size.max(INITIAL);
         self.unsplit = self.unsplit.max(short_size);
-        if self.calls_since_raise.is_multiple_of(CALLS_PER_SPLIT_RAISE) {
+        // A worker with many slots ends hundreds of calls before it reports the split of a larger one.
+        if self.calls_since_raise.is_multiple_of(CALLS_PER_SPLIT_RAISE) && messages >= self.unsplit {
             self.unsplit = self.unsplit.saturating_add(1);
         }
     }

@@ -217,6 +217,14 @@ impl Source for SubscriptionWorker {
         self.update(|state| state.checkpoint.touch());
     }
 
+    fn note_job(self: Arc<Self>, batch: &Batch, worker: Option<u64>) {
+        let message = (batch.messages == 1).then_some(batch.first);
+        let mut state = self.lock();
+        state.handle(Event::Hold(HoldEvent::Running { call: batch.call, worker, message }));
+        // This changes nothing that could be sent, so it needs no new bid.
+        self.queue_checkpoint(&mut state);
+    }
+
     fn notify(self: Arc<Self>, event: Event<'_>) {
         self.update(|state| {
             if matches!(event, Event::Recovered(_)) {
