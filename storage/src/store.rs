@@ -113,6 +113,11 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         })
     }
 
+    /// Whether tags may form [chains](Tag::in_chain). Those are not stored, so a crash must only lose the last appends of a partition.
+    fn has_chains(&self) -> bool {
+        false
+    }
+
     /// Has the effect of [`append`](Self::append) or [`append_tagged`](Self::append_tagged) for each part in turn. The parts succeed or
     /// fail independently. A store that can commit them together overrides this.
     fn append_round(&self, parts: Vec<RoundPart>) -> AppendRound {

@@ -2,7 +2,7 @@
 
 use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient, TNaming, TPublishRequest};
 use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;
-use hqueue_tests::delayed_bulk::{check_delayed, check_named, job, naming, words};
+use hqueue_tests::delayed_bulk::{check_delayed, check_idempotent, check_named, job, job_now, naming, words};
 use hqueue_tests::{Broker, Dialect, refusal};
 
 #[test]
@@ -41,4 +41,18 @@ fn a_call_with_wrong_lists_or_a_chosen_partition_stores_nothing() {
     assert_eq!(words(&call(vec![placed], vec![TNaming { partitions: Some(1), ..naming("a") }]).unwrap()), ["invalid"]);
     assert!(call(Vec::new(), Vec::new()).unwrap().is_empty());
     assert!(broker.gateway().list_delayed("q".into(), String::new(), 10).unwrap().is_empty());
+}
+
+#[test]
+fn idempotent_puts_of_a_key_leave_no_gap() {
+    let broker = Broker::start();
+    broker.run(&["create", "q", "--partitions", "1", "--max-bytes", "1MiB"]).text();
+    check_idempotent(&broker, "k");
+    let large = "v".repeat(600_000);
+    let call = |requests| broker.gateway().publish_many("q".into(), requests).unwrap();
+    assert_eq!(words(&call(vec![job_now("k", "fills", &large)])), ["stored"]);
+    let outcomes = call(vec![job_now("k", "a", "v"), job_now("k", "b", &large), job_now("k", "c", "v")]);
+    let codes: Vec<_> = outcomes.into_iter().map(|outcome| outcome.error.and_then(|error| error.code).map(TErrorCode)).collect();
+    assert_eq!(codes, [None, Some(TErrorCode::NO_SPACE), Some(TErrorCode::BUSY)]);
+    assert_eq!(words(&call(vec![job_now("k", "c", "v")])), ["stored"]);
 }

@@ -6,7 +6,7 @@ use hqueue_protocol::generated::THQueueServiceSyncClient;
 use hqueue_storage::conformance::Queue;
 use hqueue_storage::delayed::Change;
 use hqueue_storage::store::{QueueSpec, StoreError};
-use hqueue_tests::delayed_bulk::{check_delayed, check_named, job, naming, words};
+use hqueue_tests::delayed_bulk::{check_delayed, check_idempotent, check_named, job, naming, words};
 use hqueue_tests::message::to_put;
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::{PATIENCE, wait};
@@ -27,6 +27,11 @@ fn the_puts_of_a_partition_take_one_statement_and_keep_their_order() {
         wait("the partition is online", PATIENCE, || broker.gateway().put_message("q".into(), to_put("t", "v")).is_ok());
         check_delayed(broker, key);
         check_named(broker, key);
+        let transactions = || -> u64 { server.sql("SELECT txid_current()").trim().parse().unwrap() };
+        let earlier = transactions();
+        check_idempotent(broker, key);
+        // A write for each job would take 1,500.
+        assert!(transactions() - earlier < 750);
         let ids = || (0..250).map(|n| format!("{key}{n}"));
         let before = statements();
         let outcomes = broker.gateway().publish_many("q".into(), ids().map(|id| job(key, &id, "v")).collect()).unwrap();

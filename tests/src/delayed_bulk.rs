@@ -77,3 +77,25 @@ pub fn check_named(broker: &Broker, key: &str) {
     assert_eq!(call(requests, namings), expected);
     assert_eq!(call(vec![put(key); 2], vec![naming("c"), naming("a")]), ["stored", "replaced"]);
 }
+
+/// Like [`job`], without the delay.
+#[must_use]
+pub fn job_now(key: &str, once: &str, value: &str) -> TPublishRequest {
+    TPublishRequest { delay_ms: None, ..job(key, once, value) }
+}
+
+/// Undelayed jobs of one key are stored in order around duplicates, and none is stored after a failure.
+pub fn check_idempotent(broker: &Broker, key: &str) {
+    let call = |jobs: &[(u32, &str)]| {
+        let requests = jobs.iter().map(|(once, value)| job_now(key, &format!("{key}-now-{once}"), value)).collect();
+        broker.gateway().publish_many("q".into(), requests).unwrap()
+    };
+    assert_eq!(words(&call(&[(1, "v"), (2, "v"), (1, "v"), (3, "v")])), ["stored", "stored", "duplicate", "stored"]);
+    let failed = call(&[(4, "v"), (1, "other"), (2, "v"), (5, "v"), (4, "v"), (6, "v")]);
+    assert_eq!(words(&failed[..2]), ["stored", "invalid"]);
+    assert!(failed[2..].iter().all(|outcome| outcome.error.as_ref().unwrap().reason == Some(TErrorReason::EARLIER_FAILED.0)));
+
+    let outcomes = call(&(4..=1500).map(|once| (once, "v")).collect::<Vec<_>>());
+    assert_eq!(words(&outcomes[1..]), ["stored"; 1496]);
+    assert!(outcomes.into_iter().map(|outcome| outcome.result.unwrap().ids).is_sorted());
+}

@@ -45,6 +45,10 @@ impl Backend for PostgresBackend {
         takeover::acquire(&self.queue, owned, range, claim.session).await
     }
 
+    fn has_chains(&self) -> bool {
+        true
+    }
+
     fn admit(&self, owned: &Owned, bytes: usize) -> Result<(), StoreError> {
         self.queue.lock.admit(&self.queue.shared, owned, bytes)
     }

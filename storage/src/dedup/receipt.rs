@@ -42,6 +42,10 @@ pub struct Tag {
     pub lookup_only: bool,
     /// Whom an idempotency key is charged to, in addition to its queue.
     pub client: Option<NonZeroU32>,
+    /// Set for one of several puts with idempotency keys, of which none may be stored without the earlier ones.
+    pub(super) chain: Option<NonZeroU32>,
+    /// The key of the chain's previous put.
+    pub(super) after: Option<[u8; 16]>,
 }
 
 impl Tag {
@@ -53,19 +57,31 @@ impl Tag {
             pipelined: false,
             lookup_only: false,
             client: None,
+            chain: None,
+            after: None,
         }
     }
 
     #[must_use]
     pub const fn producer(hash: u128, sequence: u64, pipelined: bool) -> Self {
         let identity = Identity::Producer { hash: hash.to_be_bytes(), sequence };
-        Self { identity, window_ms: PRODUCER_EXPIRY_MS, pipelined, lookup_only: false, client: None }
+        Self { identity, window_ms: PRODUCER_EXPIRY_MS, pipelined, lookup_only: false, client: None, chain: None, after: None }
+    }
+
+    /// Makes the put [out of order](super::Skipped::OutOfOrder) unless the same chain has stored the previous one. The keys of a chain
+    /// must differ, and the store must [support it](crate::store::QueueStore::has_chains).
+    #[must_use]
+    pub fn in_chain(self, chain: NonZeroU32, previous: Option<&Self>) -> Self {
+        let after = previous.map(|previous| match previous.identity {
+            Identity::Key { hash, .. } | Identity::Producer { hash, .. } => hash,
+        });
+        Self { chain: Some(chain), after, ..self }
     }
 
     #[must_use]
     pub const fn receipt(&self, partition: i16, first: MessageId, count: u32, now_ms: i64) -> Receipt {
         let expires_ms = now_ms.saturating_add(self.window_ms);
-        Receipt { identity: self.identity, expires_ms, partition, first, count, epoch: 0, client: self.client }
+        Receipt { identity: self.identity, expires_ms, partition, first, count, epoch: 0, client: self.client, chain: self.chain }
     }
 }
 
@@ -81,6 +97,8 @@ pub struct Receipt {
     pub(crate) epoch: u64,
     /// See [`Tag::client`]. Not encoded.
     pub(crate) client: Option<NonZeroU32>,
+    /// See [`Tag::in_chain`]. Not encoded.
+    pub(crate) chain: Option<NonZeroU32>,
 }
 
 impl Receipt {
@@ -119,13 +137,14 @@ impl Receipt {
         IdRuns(runs)
     }
 
-    /// Whether this is a later batch of the same producer and partition, which must not be stored without `earlier`.
+    /// Whether this is a later batch of the same partition and producer or chain, which must not be stored without `earlier`.
     #[must_use]
     pub fn follows(&self, earlier: &Self) -> bool {
-        let (Identity::Producer { hash: a, .. }, Identity::Producer { hash: b, .. }) = (self.identity, earlier.identity) else {
-            return false;
+        let is_linked = match (self.identity, earlier.identity) {
+            (Identity::Producer { hash: a, .. }, Identity::Producer { hash: b, .. }) => a == b,
+            _ => self.chain.is_some() && self.chain == earlier.chain,
         };
-        a == b && self.partition == earlier.partition && self.first > earlier.first
+        is_linked && self.partition == earlier.partition && self.first > earlier.first
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -163,6 +182,7 @@ impl Receipt {
             count: u32::from_be_bytes(at(bytes, 45)?),
             epoch: 0,
             client: None,
+            chain: None,
         })
     }
 }

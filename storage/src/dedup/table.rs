@@ -1,6 +1,7 @@
 //! The receipts of one queue, and the decision whether to store a tagged put.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 
 use hqueue_protocol::limits::PRODUCER_BATCHES;
 
@@ -24,7 +25,7 @@ pub enum Skipped {
     Duplicate(Receipt),
     /// This earlier put has the same identity and other content.
     Conflict(Receipt),
-    /// The producer's previous batch is not stored.
+    /// The previous batch of its producer or chain is not stored.
     OutOfOrder,
     /// The producer has moved past this sequence number.
     Stale,
@@ -83,6 +84,9 @@ impl ReceiptTable {
                     repeats(earlier)
                 }
                 _ if tag.lookup_only => Err(Skipped::Unknown),
+                _ if tag.after.is_some_and(|previous| self.chain_of((partition, previous)) != tag.chain) => {
+                    Err(Skipped::OutOfOrder)
+                }
                 None if self.is_full() || tag.client.is_some_and(|client| !self.key_memory.has_room_for(client)) => {
                     Err(Skipped::TooManyKeys)
                 }
@@ -182,6 +186,10 @@ impl ReceiptTable {
             self.producers.retain(|_, batches| batches.last().is_some_and(|last| last.is_needed(now)));
             self.account();
         }
+    }
+
+    fn chain_of(&self, slot: Slot) -> Option<NonZeroU32> {
+        self.keys.get(&slot)?.chain
     }
 
     fn is_full(&self) -> bool {

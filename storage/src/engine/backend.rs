@@ -32,6 +32,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         claim: Claim,
     ) -> impl Future<Output = Result<Vec<Acquired<Self::State>>, StoreError>> + Send;
 
+    /// See [`QueueStore::has_chains`](crate::store::QueueStore::has_chains).
+    fn has_chains(&self) -> bool {
+        false
+    }
+
     /// May refuse an append of this size before it gets ids.
     fn admit(&self, _partitions: &Partitions<Self::State>, _bytes: usize) -> Result<(), StoreError> {
         Ok(())

@@ -32,6 +32,10 @@ impl<B: Backend> QueueStore for Handle<B> {
         writer::append(&self.0, partition, batch, None).map(|(append, _)| append)
     }
 
+    fn has_chains(&self) -> bool {
+        self.0.backend.has_chains()
+    }
+
     fn append_tagged(&self, partition: i16, batch: PutBatch, tag: Tag) -> Result<TaggedAppend, StoreError> {
         let (Append { ids, done }, skipped) = writer::append(&self.0, partition, batch, Some(tag))?;
         Ok(Box::pin(async move { done.await.unwrap_or(Err(StoreError::Closed)).map(|()| skipped.map_or(Ok(ids), Err)) }))

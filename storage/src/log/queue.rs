@@ -255,6 +255,10 @@ impl QueueStore for QueueHandle {
         Ok(Box::pin(poll_fn(move |cx| completion.poll_next(cx).map(only))))
     }
 
+    fn has_chains(&self) -> bool {
+        true
+    }
+
     fn append_round(&self, parts: Vec<RoundPart>) -> AppendRound {
         let completion = Completion::with_capacity(parts.len());
         self.log().committer.receive(|reception| {

@@ -7,7 +7,7 @@ use hqueue_protocol::generated::{TErrorReason, TPublishResult};
 use hqueue_protocol::stored::{Naming, PublishOutcome};
 use smallvec::SmallVec;
 
-use super::place::Placer;
+use super::place::{DeferredPut, Placer};
 use super::step::Step;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
@@ -29,14 +29,23 @@ impl Chain {
     /// Schedules are left out, because planning thousands of them at once would hold up other requests.
     pub(super) fn is_all_delayed(&self, queue: &Queue) -> bool {
         self.steps.iter().all(|Step { put, .. }| {
-            put.options.is_delayed()
-                && put.batch.count() > 0
-                && put.former.is_empty()
-                && !put.options.lookup_only
-                && !put.options.naming.as_deref().is_some_and(Naming::is_schedule)
-                && put.options.placed_among().is_none_or(|count| count == queue.partitions())
+            put.options.is_delayed() && is_placed(put, queue) && !put.options.naming.as_deref().is_some_and(Naming::is_schedule)
         })
     }
+
+    /// The same for several undelayed requests with idempotency keys.
+    pub(super) fn is_all_idempotent(&self, queue: &Queue) -> bool {
+        let is_idempotent =
+            |Step { put, .. }: &Step| put.options.idempotency_key.is_some() && !put.options.is_delayed() && is_placed(put, queue);
+        self.steps.len() > 1 && queue.store.has_chains() && self.steps.iter().all(is_idempotent)
+    }
+}
+
+fn is_placed(put: &DeferredPut, queue: &Queue) -> bool {
+    put.batch.count() > 0
+        && put.former.is_empty()
+        && !put.options.lookup_only
+        && put.options.placed_among().is_none_or(|count| count == queue.partitions())
 }
 
 /// Stores one step at a time. Every step has its place in the connection's order when this returns.

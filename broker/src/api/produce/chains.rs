@@ -18,6 +18,7 @@ use super::chain::{Chain, start_chain};
 use super::checks::CheckedPut;
 use super::delayed_round::DelayedRound;
 use super::forward_chain::forward_chain;
+use super::idempotent_chain::store_idempotent;
 use super::place::{DeferredPut, Placer, Transport};
 use super::select::common_key;
 use super::step::Step;
@@ -114,6 +115,9 @@ async fn store_key(
     mut chain: Chain,
 ) -> Vec<(usize, PublishOutcome)> {
     let mut outcomes = forward_chain(placer, queue, bundler, &mut chain).await;
+    if chain.is_all_idempotent(queue) {
+        outcomes.extend(Box::pin(store_idempotent(placer, queue, partition, &mut chain)).await);
+    }
     outcomes.extend(start_chain(placer, Arc::clone(queue), partition, chain).await);
     outcomes
 }

@@ -1,4 +1,4 @@
-//! Forwards the delayed puts of one key together. They form a chain at their owner too, which stores them in one write.
+//! Forwards the delayed or idempotent puts of one key together. They form a chain at their owner too, which stores them in one write.
 
 use hqueue_protocol::generated::TErrorReason;
 use hqueue_protocol::stored::PublishOutcome;
@@ -8,6 +8,7 @@ use super::append::{PutReceipt, rejected};
 use super::bundler::{Bundler, Delivery, parcel_bytes};
 use super::chain::{Chain, earlier_failed};
 use super::place::{DeferredPut, Placer};
+use super::put_order::Stage;
 use crate::catalog::Queue;
 use crate::peer::{Origin, Peer, PeerError, Route};
 
@@ -55,7 +56,10 @@ pub(super) async fn forward_chain(
 /// The chain's partition and its owner, if several puts can be sent there now.
 fn owner_of(placer: &Placer, queue: &Queue, chain: &Chain) -> Option<(i16, Peer)> {
     let [first, _, ..] = chain.steps.as_slice() else { return None };
-    if first.put.context.origin == Origin::Broker || !chain.is_all_delayed(queue) || !placer.owners_take_delayed_batches() {
+    let is_next =
+        || placer.order.is_clear(first.put.context.peer, queue.name.as_str().as_bytes(), Stage::Partition(first.put.requested));
+    let shares_write = chain.is_all_delayed(queue) || (chain.is_all_idempotent(queue) && is_next());
+    if first.put.context.origin == Origin::Broker || !shares_write || !placer.owners_take_delayed_batches() {
         return None;
     }
     let partition = placer.pick(Origin::Client, queue, Some(first.put.requested?), &[]).ok()?;

@@ -5,7 +5,7 @@
 //! A put waits for a partition that is being handed over (`patience`), and later puts of the same connection and partition wait
 //! for that put (`put_order`). `publishMany` (`many`) appends what it can in one `round`. The rest runs in `chains`, which forward the puts
 //! for one owner together. Messages in the binary protocol are forwarded without being decoded.
-//! A `chain` of delayed puts is stored (`delayed_round`) or forwarded (`forward_chain`) as a whole.
+//! A `chain` of delayed or idempotent puts is stored (`delayed_round`, `idempotent_chain`) or forwarded (`forward_chain`) as a whole.
 
 mod append;
 mod bundler;
@@ -16,6 +16,7 @@ mod delay;
 mod delayed_round;
 pub mod forward;
 mod forward_chain;
+mod idempotent_chain;
 mod many;
 mod outages;
 mod patience;
