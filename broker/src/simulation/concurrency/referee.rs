@@ -228,7 +228,7 @@ impl Referee {
     }
 
     /// Before its timeout, only a job of an ordered group may be given up: if the group has just become ordered, or if a crash may
-    /// have lost the result of the job before it. See "Long jobs" in `docs/jobs.md`.
+    /// have lost the result of the job before it. See "Long jobs" in `docs/job-rules.md`.
     fn check_cancellations(&mut self, now: Instant) {
         for run in &mut self.running {
             let is_near_crash = self.crashed_at.is_some_and(|at| (run.began..run.began + UNRECORDED).contains(&at));
