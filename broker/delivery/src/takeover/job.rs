@@ -6,6 +6,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
 use super::search::{Found, Scope, Search, Step};
+use super::skipped::clear_way;
 use crate::choose::adoption::Unadopted;
 use crate::ids::{id_of, ordinal};
 use crate::lanes::{Group, Lanes};
@@ -59,6 +60,10 @@ impl RunningJob {
     fn try_guess(&mut self, scope: &mut Scope<'_>, search: &mut Search, last: MessageId) -> Step<Found> {
         let mut request = match &mut self.guess {
             Guess::Next => {
+                // A skipped job may have been running already, and its result comes first.
+                if !scope.hold.awaits_results() {
+                    self.ids.iter().try_for_each(|id| clear_way(scope, search, *id))?;
+                }
                 // A worker repeats a recent result to each new owner, and an earlier owner may have counted that failure.
                 let mut request = search.begin_call(scope, &self.ids, |used| !(1..=used).contains(&self.attempt))?;
                 let is_ordered = |id: &MessageId| scope.lanes.at(ordinal(*id)).is_some_and(|(_, lane)| !lane.kind.is_loose());

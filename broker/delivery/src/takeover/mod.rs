@@ -18,6 +18,7 @@ mod hold;
 mod job;
 mod results;
 mod search;
+mod skipped;
 
 pub use claim::{Claim, ClaimEvent, OpenClaim};
 pub use finished::{Applied, End, Finished, IdRun, Proof};

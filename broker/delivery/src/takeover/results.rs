@@ -12,10 +12,11 @@ use hqueue_protocol::id::MessageId;
 
 use super::finished::{Applied, End, Finished};
 use super::search::{Found, Scope, Search, Step};
+use super::skipped::clear_way;
 use crate::call::{Failure, Reply};
 use crate::choose::adoption::Unadopted;
 use crate::fail::poison;
-use crate::ids::{Ordinal, id_of};
+use crate::ids::{Ordinal, id_of, ordinal};
 use crate::tasks::{TaskPolicy, TopicId};
 
 /// This many results hold the state for about a millisecond.
@@ -94,19 +95,24 @@ impl Results {
         if !scope.hold.accepts(result.proof, id) || (result.is_consumed() && self.running.contains(&id)) {
             return Err(Found::Refused(Unadopted::Never));
         }
-        let (reply, task) = self.judge(scope, search, first, result)?;
-        let is_next = |used: u32| result.attempt == 0 || result.attempt - 1 == used;
-        let begun = if result.is_consumed() {
-            search.begin_call(scope, &[id], is_next)
-        } else {
-            let ids = result.runs.iter().flat_map(|run| run.0.clone()).take(MAX_CALL_MESSAGES);
-            search.begin_call(scope, &ids.map(id_of).collect::<Vec<_>>(), is_next)
-        };
-        if matches!(begun, Err(Found::Refused(_))) && self.eviction_waits < MAX_EVICTION_WAITS && scope.room().needs_eviction() {
+        let found = self.begin(scope, search, id, result);
+        if matches!(found, Err(Found::Refused(_))) && self.eviction_waits < MAX_EVICTION_WAITS && scope.room().needs_eviction() {
             self.eviction_waits += 1;
             return Err(Found::NeedsPause);
         }
-        let request = begun?;
+        found
+    }
+
+    fn begin(&self, scope: &mut Scope<'_>, search: &mut Search, id: MessageId, result: &Arc<Finished>) -> Step<Found> {
+        clear_way(scope, search, id)?;
+        let (reply, task) = self.judge(scope, search, ordinal(id), result)?;
+        let is_next = |used: u32| result.attempt == 0 || result.attempt - 1 == used;
+        let request = if result.is_consumed() {
+            search.begin_call(scope, &[id], is_next)?
+        } else {
+            let ids = result.runs.iter().flat_map(|run| run.0.clone()).take(MAX_CALL_MESSAGES);
+            search.begin_call(scope, &ids.map(id_of).collect::<Vec<_>>(), is_next)?
+        };
         let result = Applied { first: id, attempts: request.attempts, reply, source: Arc::clone(result) };
         Ok(Found::Result { call: request.call, task, result: Box::new(result) })
     }

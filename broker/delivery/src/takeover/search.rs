@@ -7,6 +7,7 @@ use hqueue_protocol::stored::StoredSlice;
 
 use super::finished::Applied;
 use super::hold::Hold;
+use super::skipped::Clearing;
 use crate::call::{CallId, Request};
 use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{Policy, Room};
@@ -73,6 +74,7 @@ pub(super) struct Search {
     loaded_places: Vec<MessageId>,
     /// The same for the lane that this message has joined.
     loaded_lane: Option<MessageId>,
+    pub(super) clearing: Clearing,
 }
 
 impl Scope<'_> {
@@ -95,7 +97,7 @@ impl Scope<'_> {
         }
     }
 
-    fn pending_scans(&self) -> Vec<Query> {
+    pub(super) fn pending_scans(&self) -> Vec<Query> {
         upkeep::queries(self.phase, self.room(), Rows::Needed)
     }
 }

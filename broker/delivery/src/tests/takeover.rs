@@ -143,6 +143,29 @@ fn commands_that_repeat_messages_void_the_results() {
 }
 
 #[test]
+fn skipped_jobs_do_not_keep_the_later_results_of_their_keys_from_counting() {
+    for memory in [40 * LANE_BYTES, usize::MAX] {
+        let mut fixture = Fixture::new(Ordering::Key, 1209, 3);
+        fixture.delivery.memory = memory;
+        fixture.delivery.check_every = SPARSE_CHECKS;
+        fixture.hold(HoldEvent::HasWorkers(true));
+        fixture.delivery.handle(Event::SkipSelected(crate::Selection::new(Some(b"t"), None, id(1200))), fixture.now);
+        fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+        let epoch = fixture.epoch();
+        fixture.crash();
+        fixture.delivery.tick(fixture.now);
+        fixture.hold(HoldEvent::Reported(fixture.now));
+        fixture.now += 2 * JOB_GRACE;
+        assert!(matches!(fixture.delivery.poll(Demand::Recovery, fixture.now), Some(Action::Recover(Recovery::Collect(_)))));
+        // The result of 1202 is missing, so that of 1205 must not count.
+        apply(&mut fixture, [1201, 1204, 1205].map(|n| result(epoch, id(n), CONSUMED, 0)));
+        fixture.hold(HoldEvent::ResultsApplied);
+        assert_eq!([1207, 1202, 1203].map(|n| fixture.adopt(&[n]).is_ok()), [true; 3], "{memory}");
+        assert_eq!(fixture.delivery.report().unfinished, 1207);
+    }
+}
+
+#[test]
 fn a_failure_counts_once_and_only_as_the_next_attempt() {
     let (mut fixture, epoch) = after_crash();
     apply(&mut fixture, [2, 1, 1, 4].map(|attempt| result(epoch, id(1), End::Failed(None), attempt)));
