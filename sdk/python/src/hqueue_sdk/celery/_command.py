@@ -7,11 +7,8 @@ from kombu.exceptions import OperationalError
 from ._install import SCHEME
 
 
-@click.command()
-@click.pass_context
-def hqueue(context: click.Context, /, **_: object) -> None:
-    """Check that the application can connect to HQueue."""
-    with context.obj.app.connection_for_write() as connection:
+def _check(**_: object) -> None:
+    with click.get_current_context().obj.app.connection_for_write() as connection:
         if connection.transport.driver_type != SCHEME:
             raise click.ClickException(f"the broker URL is {connection.as_uri()}, which does not start with {SCHEME}://")
         try:
@@ -19,3 +16,6 @@ def hqueue(context: click.Context, /, **_: object) -> None:
         except (ImproperlyConfigured, OperationalError, ValueError) as error:
             raise click.ClickException(str(error)) from error
         click.echo(f"connected to {connection.as_uri()}")
+
+
+hqueue = click.Command("hqueue", callback=_check, help="Check that the application can connect to HQueue.")
