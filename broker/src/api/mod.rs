@@ -2,6 +2,20 @@
 //!
 //! A command validates its arguments, writes metadata and waits until the registry shows the result. Methods named `*_local` are this
 //! broker's part of a command that another broker is running.
+//!
+//! The services share one `Context`, which holds the metadata, the open queues, the router and the store. Each operation takes a
+//! `RequestContext`, which only `access/` can create, after it has checked the caller's grants.
+//!
+//! | Directory | Main types | Subject |
+//! |---|---|---|
+//! | `produce/` | `Producer`, `Placer`, `PutOrder` | Appending and forwarding puts, in order |
+//! | `consume/` | `Reader`, `Poller`, `Scanners`, `Browser` | Fetching, scanning and searching |
+//! | `members/` | `Attachments`, `Registrations` | Consumers that attach or register |
+//! | `admin/` | `QueueAdmin`, `SubscriptionAdmin`, `Seeks`, `MessageAdmin`, `Attempts`, `ClusterAdmin` | The operator's commands |
+//! | `subscribers/` | `SubscriberRecords`, `Positions` | The stored state that both consumers and commands change |
+//! | `status/` | `Status`, `Figures` | Reports on one broker with its problems, and their merging |
+//! | `notify/` | `Notifier`, `Recorder`, `Sender` | Recording the outages of subscribers, and putting the events of `--notify` |
+//! | `access/` | `AccessControl`, `Caller` | Authentication, grants and the audit log |
 
 mod access;
 mod admin;

@@ -6,6 +6,10 @@
 //! filters (`interests`), and adds it to the map of each reader that wants it (`wanted`). Reading and counting follow that map, so they
 //! cost nothing for the messages of others. A reader that is not woken is later given the range of ids that it can skip: before its
 //! next wakeup, by a delayed sweep, or when its status is read. The maps are in memory only, and a `survey` rebuilds them at a start.
+//!
+//! A survey cannot see what has expired, so a worker that is behind stores the start of its map with its checkpoint, as a
+//! `Selection` that is used only for counting. A worker that has nothing but its checkpoint frees the rest of its state until its
+//! next message.
 
 mod filter;
 mod guide;

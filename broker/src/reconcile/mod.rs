@@ -9,6 +9,17 @@
 //!       Subscriber         one subscriber's record and registrations
 //!         CheckpointSlot   its checkpoint in one partition
 //! ```
+//!
+//! Reconciliation is incremental. Each watch puts a `Change` in the queue's `Inbox`, and a pass rereads only what that change
+//! names. A pass reads the current state, not events, so it is safe to repeat. A failed pass is retried with backoff. A pass over
+//! many subscribers makes way when a partition may have to be claimed, and then continues. If only the owners have changed, a
+//! subscriber with fixed endpoints is not read again: its workers are ended or started, and those whose key belongs to the
+//! partition start first. Queues are independent: each is served as soon as it is open, and one that cannot be opened is offline,
+//! with the reason in `status`.
+//!
+//! `alter` changes an open queue in place. Per-partition state lives in `PerPartition`, which grows without moving, and the stores
+//! read their settings from `LiveSpec`. The partition count is published last, so a request never sees a partition that is not
+//! ready.
 
 mod checkpoint;
 mod exclusive;

@@ -1,4 +1,9 @@
 //! Starts and stops a broker.
+//!
+//! On shutdown the broker starts no new calls to subscribers, and prepares its handovers while it still accepts puts. It then
+//! deletes its broker node, gives the other brokers 0.2 s to stop forwarding, and closes its ports. Calls in flight get 8 seconds
+//! in all, and a partition that another broker can take is handed over without waiting for them. The broker then sends the
+//! remaining replies, writes the records and checkpoints, closes the store, closes its session and unlocks the data directory.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

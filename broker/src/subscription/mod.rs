@@ -13,6 +13,9 @@
 //!
 //! The module `worker` is about this *partition's worker*. Where jobs are concerned, as in `transport`, a [`Worker`] is a consumer.
 //!
+//! Three things bypass the scanner's bounded buffer: a read that reaches the end of the partition, messages that are read a second
+//! time, and redriven letters.
+//!
 //! # A failed job
 //!
 //! 1. The consumer reports its handler's error, and `transport` returns that as the call's `Outcome`.

@@ -6,6 +6,10 @@
 //! for that put (`put_order`). `publishMany` (`many`) appends what it can in one `round`. The rest runs in `chains`, which forward the puts
 //! for one owner together. Messages in the binary protocol are forwarded without being decoded.
 //! A `chain` of delayed or idempotent puts is stored (`delayed_round`, `idempotent_chain`) or forwarded (`forward_chain`) as a whole.
+//!
+//! The gateway copies a put once, into a `PutBatch`. It is copied again to join it with other puts: the requests of one
+//! `publishMany` call for the same partition, and batches under 4 KiB that are written together. A put of several messages is also
+//! copied to add its key if it came over HTTP, or if the key headers are larger than the messages.
 
 mod append;
 mod bundler;
