@@ -1,7 +1,9 @@
 # Build with `docker build -f Containerfile -t hqueue .`. Podman needs `--format docker` to keep the health check.
 FROM rust:1-bookworm AS build
+RUN apt-get update && apt-get install -y --no-install-recommends python3
 WORKDIR /src
 COPY . .
+RUN python3 scripts/lib/package/notices.py "$(rustc --print host-tuple)" >THIRD-PARTY-NOTICES
 RUN cargo install --locked --path cli --profile dist --root /out
 
 FROM debian:bookworm-slim
@@ -12,6 +14,7 @@ RUN apt-get update \
     && useradd --uid 10001 --user-group --no-create-home --home-dir /var/lib/hqueue hqueue \
     && install -d -o hqueue -g hqueue -m 0750 /var/lib/hqueue
 COPY --from=build /out/bin/hqueue /usr/local/bin/hqueue
+COPY --from=build /src/LICENSE /src/hbase/NOTICE /src/THIRD-PARTY-NOTICES /usr/share/doc/hqueue/
 USER 10001:10001
 WORKDIR /var/lib/hqueue
 VOLUME /var/lib/hqueue

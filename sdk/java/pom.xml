@@ -74,6 +74,13 @@
               <filters>
                 <filter><artifact>org.apache.thrift:*</artifact><excludes><exclude>META-INF/MANIFEST.MF</exclude></excludes></filter>
               </filters>
+              <!-- Thrift brings its own LICENSE.txt and NOTICE.txt. -->
+              <transformers>
+                <transformer implementation="org.apache.maven.plugins.shade.resource.IncludeResourceTransformer">
+                  <resource>META-INF/LICENSE</resource>
+                  <file>${project.basedir}/../../LICENSE</file>
+                </transformer>
+              </transformers>
             </configuration>
           </execution>
         </executions>

@@ -1,6 +1,7 @@
 import os
 import platform
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -36,6 +37,8 @@ def packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
     # The symbols of a test build would be compressed three times.
     subprocess.run(["strip", "-o", binary, os.environ["HQUEUE_BIN"]], check=True)
     triple = f"{platform.machine()}-unknown-linux-gnu"
+    notices = directory / "notices"
+    notices.write_bytes(subprocess.check_output([sys.executable, ROOT / "scripts/lib/package/notices.py", triple]))
     for form in ("wheels", "npm", "image"):
-        subprocess.run([ROOT / "scripts/lib/package/wrap", form, binary, triple, directory], check=True)
+        subprocess.run([ROOT / "scripts/lib/package/wrap", form, binary, notices, triple, directory], check=True)
     return directory

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from containers import IMAGE, PATIENCE, USER, wait
+from licenses import assert_licenses_of_the_binary
 
 
 class Image:
@@ -82,3 +83,16 @@ def test_it_has_certificates_and_a_data_directory_of_its_user(archive):
         with tarfile.open(fileobj=image.extractfile(layer)) as files:
             assert b"BEGIN CERTIFICATE" in files.extractfile("etc/ssl/certs/ca-certificates.crt").read()
             assert files.getmember("var/lib/hqueue").uid == USER
+
+
+def test_it_has_the_licences_of_the_binary_and_of_each_debian_package(archive: Path, tmp_path: Path) -> None:
+    with tarfile.open(archive) as image:
+        [layer] = json.load(image.extractfile("manifest.json"))[0]["Layers"]
+        command = ["tar", "-xzC", tmp_path, "usr/share/doc", "usr/share/common-licenses", "var/lib/dpkg"]
+        subprocess.run(command, input=image.extractfile(layer).read(), check=True)
+    documents = tmp_path / "usr/share/doc"
+    assert_licenses_of_the_binary(lambda name: (documents / "hqueue" / name).read_text())
+    for package in (tmp_path / "var/lib/dpkg/status.d").iterdir():
+        assert (documents / package.name / "copyright").read_text()
+    assert "LESSER GENERAL PUBLIC LICENSE" in (tmp_path / "usr/share/common-licenses/LGPL-2.1").read_text()
+    assert "/glibc/2." in (documents / "SOURCES").read_text()

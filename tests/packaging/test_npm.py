@@ -1,11 +1,13 @@
 """The npm packages work outside the checkout, with no compiler on the path."""
 
+import json
 import os
 import shutil
 import signal
 
 import pytest
 from containers import PATIENCE
+from licenses import LICENSE, assert_licenses_of_the_binary
 from project import Project
 
 
@@ -59,3 +61,16 @@ def test_killing_the_launcher_leaves_no_broker(node):
 def test_the_launcher_names_a_missing_package(node, tmp_path):
     shutil.copytree(node.directory / "node_modules/hqueue-server", tmp_path / "alone")
     assert "install the file hqueue-server-linux-" in node.run(tmp_path / "alone/hqueue.bin", code=1)
+
+
+def test_no_package_builds_anything_when_it_is_installed(node: Project) -> None:
+    installed = json.loads((node.directory / "package-lock.json").read_text())["packages"]
+    assert "node_modules/hqueue-sdk" in installed
+    assert [name for name, package in installed.items() if package.get("hasInstallScript")] == []
+
+
+def test_the_npm_packages_install_their_licences(node: Project) -> None:
+    [binary] = node.directory.glob("node_modules/hqueue-server-linux-*")
+    assert_licenses_of_the_binary(lambda name: (binary / name).read_text())
+    for name in ("hqueue-server", "hqueue-sdk"):
+        assert (node.directory / "node_modules" / name / "LICENSE").read_text() == LICENSE

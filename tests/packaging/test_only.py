@@ -8,14 +8,15 @@ from pathlib import Path
 import pytest
 from containers import ROOT
 
-SOURCES = ["Cargo.toml", "Containerfile", "LICENSE", "README.md", "hbase/NOTICE", "packaging", "scripts", "sdk/python", "tests/packaging"]
-OTHER_TOOLS = {"apt-get", "buildah", "cargo", "dpkg-deb", "javac", "man", "mvn", "node", "npm", "strip", "sudo"}
+OTHER_TOOLS = {"apt-get", "buildah", "cc", "dpkg-deb", "gcc", "javac", "man", "mvn", "node", "npm", "strip", "sudo"}
 
 
 def commit_sources(checkout: Path) -> None:
     """The script packages the last commit, so the test commits a copy of the working tree."""
     checkout.mkdir()
-    subprocess.run(["cp", "-a", "--parents", ".gitignore", *SOURCES, checkout], cwd=ROOT, check=True)
+    listed = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=ROOT, text=True)
+    sources = [name for name in listed.split("\0") if (ROOT / name).is_file()]
+    subprocess.run(["cp", "-a", "--parents", *sources, checkout], cwd=ROOT, check=True)
     git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgSign=false"]
     for command in (["init", "--quiet"], ["add", "."], ["commit", "--quiet", "--message", "Sources"]):
         subprocess.run([*git, *command], cwd=checkout, check=True)
@@ -23,7 +24,8 @@ def commit_sources(checkout: Path) -> None:
 
 def link_common_tools(directory: Path) -> None:
     directory.mkdir()
-    for name in set(os.listdir("/usr/bin")) - OTHER_TOOLS:
+    # Cargo and rustc locate the licences. Without `cc` they can build nothing.
+    for name in {*os.listdir("/usr/bin"), "cargo", "rustc"} - OTHER_TOOLS:
         if path := shutil.which(name):
             (directory / name).symlink_to(path)
 

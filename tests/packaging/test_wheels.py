@@ -3,6 +3,7 @@
 import sys
 
 import pytest
+from licenses import LICENSE, assert_licenses_of_the_binary
 from project import Project
 
 
@@ -10,7 +11,8 @@ from project import Project
 def python(packages, tmp_path_factory):
     project = Project(tmp_path_factory.mktemp("python"), [])
     project.run(sys.executable, "-m", "venv", "env")
-    project.run("env/bin/pip", "install", *packages.glob("*.whl"))
+    # Without the flag, pip could use a wheel that it once compiled and cached.
+    project.run("env/bin/pip", "install", "--only-binary", ":all:", *packages.glob("*.whl"))
     return project
 
 
@@ -21,3 +23,10 @@ def test_the_wheels_run_the_task_example(python):
 
 def test_the_python_test_broker_finds_the_wheel(python):
     assert "127.0.0.1:" in python.run("env/bin/python", "-c", "from hqueue_sdk.testing import Broker\nwith Broker() as b: print(b.url)")
+
+
+def test_the_wheels_install_their_licences(python: Project) -> None:
+    [server] = python.directory.glob("env/lib/*/site-packages/hqueue_server-*.dist-info/licenses")
+    assert_licenses_of_the_binary(lambda name: (server / name).read_text())
+    [sdk] = python.directory.glob("env/lib/*/site-packages/hqueue_sdk-*.dist-info/licenses")
+    assert (sdk / "LICENSE").read_text() == LICENSE

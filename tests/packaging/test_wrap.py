@@ -28,7 +28,7 @@ def test_the_wheel_names_the_newest_glibc_that_the_binary_needs(packages):
 )
 def test_a_wrong_binary_is_refused(content, error, tmp_path):
     (tmp_path / "hqueue").write_bytes(content)
-    command = [ROOT / "scripts/lib/package/wrap", "wheels", tmp_path / "hqueue", "aarch64-apple-darwin", tmp_path / "packages"]
+    command = [ROOT / "scripts/lib/package/wrap", "wheels", tmp_path / "hqueue", os.devnull, "aarch64-apple-darwin", tmp_path / "packages"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert error in done.stderr

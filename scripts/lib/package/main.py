@@ -1,4 +1,4 @@
-"""Wraps a binary as a wheel, npm packages or an image: main.py FORM BINARY TRIPLE DIRECTORY
+"""Wraps a binary as a wheel, npm packages or an image: main.py FORM BINARY NOTICES TRIPLE DIRECTORY
 
 The binary is neither run nor changed, so it can be for another platform, and it keeps its signature.
 """
@@ -30,18 +30,19 @@ def copy_binary(binary: Binary, directory: Path) -> None:
     (directory / "hqueue").chmod(0o755)
 
 
-def copy_licenses(directory: Path) -> None:
+def copy_licenses(notices: Path, directory: Path) -> None:
     directory.mkdir(parents=True, exist_ok=True)
     shutil.copy(ROOT / "LICENSE", directory)
     shutil.copy(ROOT / "hbase/NOTICE", directory)
+    shutil.copyfile(notices, directory / "THIRD-PARTY-NOTICES")
 
 
-def write_wheel(binary: Binary, staging: Path, output: Path) -> None:
+def write_wheel(binary: Binary, notices: Path, staging: Path, output: Path) -> None:
     name = f"hqueue_server-{VERSION}"
     tag = f"py3-none-{binary.wheel_tag}"
     info = staging / f"{name}.dist-info"
     copy_binary(binary, staging / f"{name}.data/scripts")
-    copy_licenses(info / "licenses")
+    copy_licenses(notices, info / "licenses")
     (info / "METADATA").write_text(
         "Metadata-Version: 2.4\n"
         "Name: hqueue-server\n"
@@ -50,6 +51,7 @@ def write_wheel(binary: Binary, staging: Path, output: Path) -> None:
         f"License-Expression: {LAUNCHER['license']}\n"
         "License-File: LICENSE\n"
         "License-File: NOTICE\n"
+        "License-File: THIRD-PARTY-NOTICES\n"
     )
     (info / "WHEEL").write_text(f"Wheel-Version: 1.0\nGenerator: hqueue\nRoot-Is-Purelib: false\nTag: {tag}\n")
     with WheelFile(output / f"{name}-{tag}.whl", "w") as wheel:
@@ -61,20 +63,20 @@ def npm_name(platform: Platform) -> str:
 
 
 def npm_pack(manifest: dict[str, object], staging: Path, output: Path) -> None:
-    copy_licenses(staging)
     (staging / "package.json").write_text(json.dumps(manifest | {"version": VERSION}, indent=2) + "\n")
     subprocess.run(["npm", "pack", "--loglevel", "error", staging], cwd=output, stdout=subprocess.DEVNULL, check=True)
 
 
 def write_npm_launcher(staging: Path, output: Path) -> None:
     shutil.copytree(ROOT / "packaging/npm", staging)
+    shutil.copy(ROOT / "LICENSE", staging)
     binaries = {npm_name(platform): VERSION for platform in PLATFORMS}
     # npm would look for `optionalDependencies` in the registry, where these are not published, and `npm ci` would then reject the lock file.
     optional = {name: {"optional": True} for name in binaries}
     npm_pack(LAUNCHER | {"peerDependencies": binaries, "peerDependenciesMeta": optional}, staging, output)
 
 
-def write_npm_binary(binary: Binary, staging: Path, output: Path) -> None:
+def write_npm_binary(binary: Binary, notices: Path, staging: Path, output: Path) -> None:
     platform = binary.platform
     manifest = {
         "name": npm_name(platform),
@@ -88,12 +90,13 @@ def write_npm_binary(binary: Binary, staging: Path, output: Path) -> None:
     if platform.npm_os == "linux":
         manifest["libc"] = ["glibc"]
     copy_binary(binary, staging)
+    copy_licenses(notices, staging)
     npm_pack(manifest, staging, output)
 
 
-def write_image(binary: Binary, architecture: str, staging: Path, output: Path) -> None:
+def write_image(binary: Binary, notices: Path, architecture: str, staging: Path, output: Path) -> None:
     copy_binary(binary, staging / "usr/local/bin")
-    copy_licenses(staging / "usr/share/doc/hqueue")
+    copy_licenses(notices, staging / "usr/share/doc/hqueue")
     archive = output / f"hqueue-{VERSION}-linux-{architecture}.oci.tar"
     subprocess.run([HERE / "image", staging, architecture, IMAGE_NAME, archive], check=True)
     add_docker_manifest(archive)
@@ -117,7 +120,7 @@ def add_docker_manifest(archive: Path) -> None:
         image.addfile(entry, io.BytesIO(content))
 
 
-def main(form: str, path: str, triple: str, directory: str) -> None:
+def main(form: str, path: str, notices: str, triple: str, directory: str) -> None:
     try:
         binary = inspect(Path(path))
     except UnsupportedBinary as error:
@@ -128,12 +131,12 @@ def main(form: str, path: str, triple: str, directory: str) -> None:
     output.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as staging:
         if form == "wheels":
-            write_wheel(binary, Path(staging, "wheel"), output)
+            write_wheel(binary, Path(notices), Path(staging, "wheel"), output)
         elif form == "npm":
             write_npm_launcher(Path(staging, "launcher"), output)
-            write_npm_binary(binary, Path(staging, "binary"), output)
+            write_npm_binary(binary, Path(notices), Path(staging, "binary"), output)
         elif form == "image" and (architecture := binary.platform.image_architecture):
-            write_image(binary, architecture, Path(staging, "image"), output)
+            write_image(binary, Path(notices), architecture, Path(staging, "image"), output)
         else:
             sys.exit(f"there is no {form} for {triple}")
 
