@@ -5,6 +5,7 @@ import ctypes
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -108,10 +109,10 @@ SUBREAPER = "import ctypes, os, sys; assert ctypes.CDLL(None).prctl(36, 1, 0, 0,
 
 @pytest.fixture
 def start(broker, tmp_path):
-    def start(*arguments, through=("env", "--default-signal=HUP")):
+    def start(*arguments, through=("env", "--default-signal=HUP"), pass_fds=()):
         command = [*through, sys.executable, "-m", "hqueue_sdk.tasks", *arguments]
         environment = os.environ | {"HQUEUE_CONNECT": broker.url}
-        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True, "pass_fds": pass_fds}
         process = stack.enter_context(subprocess.Popen(command, cwd=tmp_path, env=environment, start_new_session=True, **pipes))
         stack.callback(process.kill)
         return process
@@ -164,6 +165,19 @@ def test_a_process_is_replaced_after_max_jobs(start, said, queue):
     start("shop:tasks", "--max-jobs", "2")
     pids = said("alone", 5)
     assert max(map(pids.count, pids)) == 2
+
+
+def test_a_process_retires_by_itself_under_a_supervisor_of_0_1_4(start, queue):
+    ours, theirs = socket.socketpair()
+    ours.settimeout(TIMEOUT)
+    with theirs:
+        variable = f"HQUEUE_WORKER_CHANNEL={theirs.fileno()}"
+        child = start("shop:tasks", "--max-jobs", "1", through=("env", variable), pass_fds=[theirs.fileno()])
+    with ours, ours.makefile() as lines:
+        assert lines.readline().startswith("ready Running the tasks of queue q")
+        queue.put("alone", "")
+        assert lines.read() == "retiring\n"
+    errors_of(child, 0)
 
 
 def test_a_process_with_a_hung_job_is_replaced_and_finishes_its_other_jobs(start, said, queue, tmp_path):

@@ -15,7 +15,7 @@ from .._message import Message
 from .._push import Push
 from . import _resources
 from ._alarm import Alarm
-from ._channel import Channel, Note, Order, Report
+from ._channel import Channel, LegacyChannel, Note, Order, Report
 from ._worker import Subscription, Worker
 
 _CHECK_SECONDS = 1
@@ -106,7 +106,10 @@ class Child:
         self._is_due = True
         _runtime.log(level, "worker process %d ends after its other jobs, because %s", os.getpid(), reason)
         self._channel.send(Report.DUE)
-        self._set_paused(True)
+        if isinstance(self._channel, LegacyChannel):
+            self._worker.retire()
+        else:
+            self._set_paused(True)
 
     def _read(self) -> None:
         for word, _ in self._channel.receive():
