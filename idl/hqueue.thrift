@@ -288,7 +288,9 @@ struct TFinishedJobs {
   /** With `failure`: which attempt of the message it was, from 1. */
   5: optional i32 attempt,
   /** With `failure`: as in TPushResult. */
-  6: optional string reason
+  6: optional string reason,
+  /** Without `failure`: TPushResult.succeededTo has covered all of these messages. */
+  7: optional bool succeeded
 }
 
 /** A task that a worker can run, with its policy. Policies are not stored: that of the worker that gets a job applies. */
@@ -475,12 +477,18 @@ struct TPushResult {
   /** With BUSY: retry that message after this many milliseconds. Only what is ordered behind it waits. */
   5: optional i64 retryAfterMs,
   /**
-   * The worker keeps this many messages after the consumed ones, and gives back the rest, which it has not started. Nothing has failed.
-   * Above 0, the push now consists of the kept messages alone, and needs another result.
+   * The worker keeps this many messages after the consumed ones, and gives back the rest, which it has not started.
+   * Above 0, the push now consists of the kept messages alone, and needs another result. 0 with FAILED and a reason means that the last
+   * consumed job has failed, but gets no retry or dead letter. Otherwise `failure` is ignored, as it always is by brokers up to 0.1.4.
    */
   6: optional i32 kept,
   /** With FAILED or REJECTED: a stack trace, for the list of attempts. The broker keeps the first and the last 2,048 bytes. */
-  7: optional string trace
+  7: optional string trace,
+  /**
+   * The jobs of this push up to and including this one have all succeeded. Only a worker of the subscriber `celery` has to say so: for any
+   * other subscriber, a consumed job has succeeded. Ignored by brokers up to 0.1.4.
+   */
+  8: optional TMessageID succeededTo
 }
 
 /** A job that has failed, and that its task's expiresMs or skipsMissed has then skipped instead of retrying it. */

@@ -28,7 +28,7 @@ fn with_letter(traces: [Option<&str>; 2]) -> Broker {
     for trace in traces {
         let push = worker.pushes().remove(0);
         let trace = trace.map(str::to_owned);
-        let result = TPushResult::new(push.push_i_d, 0, TPushFailure::FAILED.0, "no route".to_owned(), None, None, trace);
+        let result = TPushResult::new(push.push_i_d, 0, TPushFailure::FAILED.0, "no route".to_owned(), None, None, trace, None);
         worker.write(&TConsumerFrame::new(vec![result], None, None, None, None));
     }
     wait("it is stored", PATIENCE, || letters(&broker, "q", "s").len() == 1);

@@ -37,16 +37,16 @@ fn attach(broker: &Broker, finished: Vec<TFinishedJobs>, running: Vec<TRunningJo
     Stream::try_attach(broker, "host-1", request).unwrap().0
 }
 
-fn ids(push: &TPush) -> Vec<Id> {
+pub(crate) fn ids(push: &TPush) -> Vec<Id> {
     push.messages.iter().flatten().map(|message| message.id.as_ref().unwrap().into()).collect()
 }
 
-fn next_push(worker: &mut Stream) -> TPush {
+pub(crate) fn next_push(worker: &mut Stream) -> TPush {
     worker.pushes().remove(0)
 }
 
 /// Answers pushes until they have grown to four messages.
-fn push_of_four(worker: &mut Stream) -> TPush {
+pub(crate) fn push_of_four(worker: &mut Stream) -> TPush {
     loop {
         let push = next_push(worker);
         if ids(&push).len() == 4 {
@@ -56,9 +56,9 @@ fn push_of_four(worker: &mut Stream) -> TPush {
     }
 }
 
-fn consumed(push: &TPush, ids: &[Id]) -> TFinishedJobs {
+pub(crate) fn consumed(push: &TPush, ids: &[Id]) -> TFinishedJobs {
     let run = |id: &Id| [&id.timestamp.to_be_bytes()[..], &id.sequence.to_be_bytes(), &1_u16.to_be_bytes()].concat();
-    TFinishedJobs::new(0, push.epoch.unwrap(), ids.iter().flat_map(run).collect::<Vec<u8>>(), None, None, None)
+    TFinishedJobs::new(0, push.epoch.unwrap(), ids.iter().flat_map(run).collect::<Vec<u8>>(), None, None, None, None)
 }
 
 fn failed(push: &TPush, id: Id, attempt: i32) -> TFinishedJobs {
@@ -69,12 +69,12 @@ fn failed(push: &TPush, id: Id, attempt: i32) -> TFinishedJobs {
 /// Names a job on a new stream, and answers it with a success.
 fn finish_named(broker: &Broker, id: Id, finished: Vec<TFinishedJobs>) -> Stream {
     let mut worker = attach(broker, finished, vec![TRunningJob::new(-1, 0, vec![id.into()], 0, 1)]);
-    worker.write(&TConsumerFrame::new(vec![TPushResult::new(-1, 1, None, None, None, None, None)], None, None, None, None));
+    worker.write(&TConsumerFrame::new(vec![TPushResult::new(-1, 1, None, None, None, None, None, None)], None, None, None, None));
     worker
 }
 
 /// A push does not wait for a slow disk to store its epoch.
-fn wait_for_epoch(broker: &Broker, push: &TPush) {
+pub(crate) fn wait_for_epoch(broker: &Broker, push: &TPush) {
     wait_for_stored(broker, &format!("{:x}", push.epoch.unwrap()));
 }
 

@@ -155,7 +155,7 @@ fn a_redriven_job_stays_a_dead_letter() {
     let broker = start("--ordering key");
     let id = put(&broker, "acme", &["hung"])[0];
     let mut stream = attach(&broker, true);
-    let rejection = TPushResult::new(stream.pushes()[0].push_i_d, 0, TPushFailure::REJECTED.0, None, None, None, None);
+    let rejection = TPushResult::new(stream.pushes()[0].push_i_d, 0, TPushFailure::REJECTED.0, None, None, None, None, None);
     stream.write(&TConsumerFrame::new(vec![rejection], None, None, None, None));
     broker.wait_for_no_lag("q", "s");
     for target in [json!({"partition": 0, "id": id.to_string()}), json!({"key": "acme"})] {

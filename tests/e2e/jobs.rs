@@ -38,7 +38,7 @@ fn run(broker: &Broker, worker: &mut Stream, topic: &str, key: &str) -> TPush {
 }
 
 fn fail(worker: &mut Stream, push_id: Option<i64>, failure: TPushFailure, retry_after_ms: Option<i64>) {
-    let result = TPushResult::new(push_id, 0, failure.0, "no route".to_owned(), retry_after_ms, None, TRACE.to_owned());
+    let result = TPushResult::new(push_id, 0, failure.0, "no route".to_owned(), retry_after_ms, None, TRACE.to_owned(), None);
     worker.write(&TConsumerFrame::new(vec![result], None, None, None, None));
 }
 

@@ -16,6 +16,7 @@ mod cli_subscribe;
 mod clients;
 mod clock;
 mod compression;
+mod confirmed_successes;
 mod cost;
 mod crash;
 mod credential_files;

@@ -201,7 +201,7 @@ fn an_invented_key_is_not_listed() {
     let broker = start("--retry-min 1h --retry-max 1h");
     let mut stream = attach(&broker, "w");
     put(&broker, &["hq-any-1", "hq-any-2"]);
-    let failure = TPushResult::new(take(&mut stream, 2)[0].push_i_d, 0, TPushFailure::FAILED.0, None, None, None, None);
+    let failure = TPushResult::new(take(&mut stream, 2)[0].push_i_d, 0, TPushFailure::FAILED.0, None, None, None, None, None);
     stream.write(&TConsumerFrame::new(vec![failure], None, None, None, None));
     wait("the job waits", PATIENCE, || run(&broker, "jobs q s").text().contains("retrying"));
     let http = Http::new(&broker);

@@ -70,7 +70,7 @@ fn a_crash_is_charged_to_the_job_that_the_worker_kept() {
         finished += 1;
     };
     worker.write(&TConsumerFrame::new(
-        vec![TPushResult::new(push.push_i_d, 1, None, None, None, 1, None)],
+        vec![TPushResult::new(push.push_i_d, 1, None, None, None, 1, None, None)],
         None,
         None,
         None,

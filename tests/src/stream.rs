@@ -59,7 +59,8 @@ impl Stream {
     }
 
     pub fn answer(&mut self, push: &TPush) {
-        let result = TPushResult::new(push.push_i_d, push.messages.as_ref().unwrap().len() as i32, None, None, None, None, None);
+        let result =
+            TPushResult::new(push.push_i_d, push.messages.as_ref().unwrap().len() as i32, None, None, None, None, None, None);
         self.write(&TConsumerFrame::new(vec![result], None, None, None, None));
     }
 

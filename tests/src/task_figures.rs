@@ -30,13 +30,13 @@ pub fn full_seconds(broker: &Broker) -> Option<f64> {
 }
 
 pub fn fail(worker: &mut Stream, push: &TPush, consumed: usize, failure: TPushFailure) {
-    let result = TPushResult::new(push.push_i_d, consumed as i32, failure.0, "no route".to_owned(), None, None, None);
+    let result = TPushResult::new(push.push_i_d, consumed as i32, failure.0, "no route".to_owned(), None, None, None, None);
     worker.write(&TConsumerFrame::new(vec![result], None, None, None, None));
 }
 
 /// Gives a push back for lack of a slot.
 pub fn decline(worker: &mut Stream, slots: i32) {
-    let result = TPushResult::new(worker.pushes()[0].push_i_d, 0, None, None, None, 0, None);
+    let result = TPushResult::new(worker.pushes()[0].push_i_d, 0, None, None, None, 0, None, None);
     worker.write(&TConsumerFrame::new(None, None, None, slots, None));
     worker.write(&TConsumerFrame::new(vec![result], None, None, None, None));
 }

@@ -239,6 +239,9 @@ fn state_of(facts: &Facts, verdict: &Verdict) -> (JobState, Option<&'static str>
         Verdict::Delivered { call, .. } | Verdict::Redriven { call, .. } if call.acknowledged_error().is_some() => {
             (JobState::Dead, Some("no_letter"))
         }
+        Verdict::Delivered { call, .. } | Verdict::Redriven { call, .. } if call.succeeded_to >= Some(facts.id) => {
+            (JobState::Succeeded, None)
+        }
         Verdict::Delivered { .. } | Verdict::Committed { .. } | Verdict::Redriven { .. } => consumed,
         Verdict::InFlight(_) => (JobState::Running, None),
         Verdict::Waiting(wait) => of_waiting(facts, wait),

@@ -72,6 +72,7 @@ fn call(first: i64, last: i64, consumed_to: Option<i64>, result: CallResult) -> 
         last: id(last),
         gaps: Vec::new(),
         consumed_to: consumed_to.map(id),
+        succeeded_to: None,
         endpoint: "a:1".into(),
         attempt: 3,
         result,

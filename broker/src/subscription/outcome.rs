@@ -74,6 +74,8 @@ pub struct Exchange {
     pub trace: Option<Box<str>>,
     /// The error of the last consumed message, if its job has failed and the worker wants no retry or dead letter.
     pub acknowledged_error: Option<Box<str>>,
+    /// The worker has confirmed that the call's jobs up to this id have succeeded.
+    pub succeeded_to: Option<MessageId>,
     /// The topic of the message that has failed, or else of the first one that was not consumed.
     pub topic: Option<Box<str>>,
 }

@@ -2146,10 +2146,12 @@ pub struct TFinishedJobs {
   pub attempt: Option<i32>,
   /// With `failure`: as in TPushResult.
   pub reason: Option<String>,
+  /// Without `failure`: TPushResult.succeededTo has covered all of these messages.
+  pub succeeded: Option<bool>,
 }
 
 impl TFinishedJobs {
-  pub fn new<F1, F2, F3, F4, F5, F6>(partition_i_d: F1, epoch: F2, runs: F3, failure: F4, attempt: F5, reason: F6) -> TFinishedJobs where F1: Into<Option<i16>>, F2: Into<Option<i64>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<i32>>, F5: Into<Option<i32>>, F6: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(partition_i_d: F1, epoch: F2, runs: F3, failure: F4, attempt: F5, reason: F6, succeeded: F7) -> TFinishedJobs where F1: Into<Option<i16>>, F2: Into<Option<i64>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<i32>>, F5: Into<Option<i32>>, F6: Into<Option<String>>, F7: Into<Option<bool>> {
     TFinishedJobs {
       partition_i_d: partition_i_d.into(),
       epoch: epoch.into(),
@@ -2157,6 +2159,7 @@ impl TFinishedJobs {
       failure: failure.into(),
       attempt: attempt.into(),
       reason: reason.into(),
+      succeeded: succeeded.into(),
     }
   }
 }
@@ -2170,6 +2173,7 @@ impl TSerializable for TFinishedJobs {
     let mut f_4: Option<i32> = None;
     let mut f_5: Option<i32> = None;
     let mut f_6: Option<String> = None;
+    let mut f_7: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2201,6 +2205,10 @@ impl TSerializable for TFinishedJobs {
           let val = i_prot.read_string()?;
           f_6 = Some(val);
         },
+        7 => {
+          let val = i_prot.read_bool()?;
+          f_7 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2215,6 +2223,7 @@ impl TSerializable for TFinishedJobs {
       failure: f_4,
       attempt: f_5,
       reason: f_6,
+      succeeded: f_7,
     };
     Ok(ret)
   }
@@ -2251,6 +2260,11 @@ impl TSerializable for TFinishedJobs {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.succeeded {
+      o_prot.write_field_begin(&TFieldIdentifier::new("succeeded", TType::Bool, 7))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2265,6 +2279,7 @@ impl Default for TFinishedJobs {
       failure: Some(0),
       attempt: Some(0),
       reason: Some("".to_owned()),
+      succeeded: Some(false),
     }
   }
 }
@@ -3650,15 +3665,19 @@ pub struct TPushResult {
   pub reason: Option<String>,
   /// With BUSY: retry that message after this many milliseconds. Only what is ordered behind it waits.
   pub retry_after_ms: Option<i64>,
-  /// The worker keeps this many messages after the consumed ones, and gives back the rest, which it has not started. Nothing has failed.
-  /// Above 0, the push now consists of the kept messages alone, and needs another result.
+  /// The worker keeps this many messages after the consumed ones, and gives back the rest, which it has not started.
+  /// Above 0, the push now consists of the kept messages alone, and needs another result. 0 with FAILED and a reason means that the last
+  /// consumed job has failed, but gets no retry or dead letter. Otherwise `failure` is ignored, as it always is by brokers up to 0.1.4.
   pub kept: Option<i32>,
   /// With FAILED or REJECTED: a stack trace, for the list of attempts. The broker keeps the first and the last 2,048 bytes.
   pub trace: Option<String>,
+  /// The jobs of this push up to and including this one have all succeeded. Only a worker of the subscriber `celery` has to say so: for any
+  /// other subscriber, a consumed job has succeeded. Ignored by brokers up to 0.1.4.
+  pub succeeded_to: Option<TMessageID>,
 }
 
 impl TPushResult {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7>(push_i_d: F1, consumed: F2, failure: F3, reason: F4, retry_after_ms: F5, kept: F6, trace: F7) -> TPushResult where F1: Into<Option<i64>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<i64>>, F6: Into<Option<i32>>, F7: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(push_i_d: F1, consumed: F2, failure: F3, reason: F4, retry_after_ms: F5, kept: F6, trace: F7, succeeded_to: F8) -> TPushResult where F1: Into<Option<i64>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<i64>>, F6: Into<Option<i32>>, F7: Into<Option<String>>, F8: Into<Option<TMessageID>> {
     TPushResult {
       push_i_d: push_i_d.into(),
       consumed: consumed.into(),
@@ -3667,6 +3686,7 @@ impl TPushResult {
       retry_after_ms: retry_after_ms.into(),
       kept: kept.into(),
       trace: trace.into(),
+      succeeded_to: succeeded_to.into(),
     }
   }
 }
@@ -3681,6 +3701,7 @@ impl TSerializable for TPushResult {
     let mut f_5: Option<i64> = None;
     let mut f_6: Option<i32> = None;
     let mut f_7: Option<String> = None;
+    let mut f_8: Option<TMessageID> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3716,6 +3737,10 @@ impl TSerializable for TPushResult {
           let val = i_prot.read_string()?;
           f_7 = Some(val);
         },
+        8 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_8 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3731,6 +3756,7 @@ impl TSerializable for TPushResult {
       retry_after_ms: f_5,
       kept: f_6,
       trace: f_7,
+      succeeded_to: f_8,
     };
     Ok(ret)
   }
@@ -3772,6 +3798,11 @@ impl TSerializable for TPushResult {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.succeeded_to {
+      o_prot.write_field_begin(&TFieldIdentifier::new("succeededTo", TType::Struct, 8))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3787,6 +3818,7 @@ impl Default for TPushResult {
       retry_after_ms: Some(0),
       kept: Some(0),
       trace: Some("".to_owned()),
+      succeeded_to: None,
     }
   }
 }

@@ -109,6 +109,7 @@ export const FINISHED_JOBS_RUNS = 3;
 export const FINISHED_JOBS_FAILURE = 4;
 export const FINISHED_JOBS_ATTEMPT = 5;
 export const FINISHED_JOBS_REASON = 6;
+export const FINISHED_JOBS_SUCCEEDED = 7;
 
 // TTask
 export const TASK_TOPIC = 1;
@@ -189,6 +190,7 @@ export const PUSH_RESULT_REASON = 4;
 export const PUSH_RESULT_RETRY_AFTER_MS = 5;
 export const PUSH_RESULT_KEPT = 6;
 export const PUSH_RESULT_TRACE = 7;
+export const PUSH_RESULT_SUCCEEDED_TO = 8;
 
 // TSkippedJob
 export const SKIPPED_JOB_MESSAGE = 1;

@@ -174,13 +174,21 @@ impl Finished {
             if let Some(Failure { kind, attempt, reason }) = run.failure.as_deref() {
                 let mut id = Vec::new();
                 run.write(&mut id);
-                report.push(TFinishedJobs::new(run.origin.partition, run.origin.epoch, id, kind.0, *attempt, reason.clone()));
+                report.push(TFinishedJobs::new(
+                    run.origin.partition,
+                    run.origin.epoch,
+                    id,
+                    kind.0,
+                    *attempt,
+                    reason.clone(),
+                    None,
+                ));
             } else {
                 run.write(consumed.entry(run.origin).or_default());
             }
         }
         for (origin, runs) in consumed {
-            report.push(TFinishedJobs::new(origin.partition, origin.epoch, runs, None, None, None));
+            report.push(TFinishedJobs::new(origin.partition, origin.epoch, runs, None, None, None, None));
         }
         report
     }

@@ -81,7 +81,7 @@ impl Consumer {
             }
             consumed += 1;
         }
-        TPushResult::new(push.push_i_d, consumed, failure, None, None, None, None)
+        TPushResult::new(push.push_i_d, consumed, failure, None, None, None, None, None)
     }
 }
 

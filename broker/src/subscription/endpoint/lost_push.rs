@@ -20,6 +20,8 @@ pub(super) fn trace(link: &Link, partition: i16, batch: &mut Batch) -> Trace {
     let mut results = link.finished(partition);
     results.retain(|result| is_of_push(result, batch));
     let (successes, failures): (Vec<_>, Vec<_>) = results.into_iter().partition(|result| result.is_consumed());
+    let has_succeeded = |id| successes.iter().any(|result| result.has_succeeded && result.contains(id));
+    batch.exchange.succeeded_to = batch.free_bodies().iter().copied().take_while(|id| has_succeeded(*id)).last();
     let Batch { attempts, may_have_run, messages, .. } = *batch;
     let ids = batch.free_bodies();
     let open = ids.iter().zip(0..).find(|(id, _)| !successes.iter().any(|result| result.contains(**id)));

@@ -66,7 +66,8 @@ impl Supervisor<'_> {
         self.look_up_task(&job);
         self.note(&job);
         loop {
-            match timeout(CHECK_INTERVAL, job.report(self.0.batch.messages)).await {
+            let report = timeout(CHECK_INTERVAL, job.report(self.0.batch.messages, &mut self.0.batch.exchange)).await;
+            match report {
                 Ok(Ok(Report::Ended { outcome, acknowledged, trace })) => {
                     self.0.batch.exchange.trace = trace;
                     break Ok((outcome, acknowledged));

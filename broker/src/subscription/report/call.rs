@@ -26,6 +26,8 @@ pub struct Call {
     pub gaps: Vec<RangeInclusive<MessageId>>,
     /// Its messages up to this id were consumed.
     pub consumed_to: Option<MessageId>,
+    /// Its worker has confirmed that the consumed jobs up to this id have succeeded.
+    pub succeeded_to: Option<MessageId>,
     pub endpoint: Arc<str>,
     /// Which attempt it was. A call that did not count repeats the previous number.
     pub attempt: u32,
@@ -82,6 +84,7 @@ impl Call {
             last,
             gaps,
             consumed_to,
+            succeeded_to: exchange.succeeded_to.min(consumed_to).filter(|to| *to >= first),
             endpoint,
             attempt,
             result,
@@ -133,6 +136,7 @@ impl Call {
             last: attempt.last.into(),
             gaps: attempt.gaps.into_iter().map(|(from, to)| from.into()..=to.into()).collect(),
             consumed_to: None,
+            succeeded_to: None,
             endpoint: attempt.endpoint.into(),
             attempt: attempt.number.saturating_sub((attempt.outcome == AttemptOutcome::Busy).into()),
             result,

@@ -94,6 +94,7 @@ impl Reporter {
     }
 
     /// Celery also acknowledges tasks that have failed, were revoked or have not started yet.
+    /// It is recognised by its name, because the transport of 0.1.4 does not say so.
     pub fn is_celery(&self) -> bool {
         self.name == Self::CELERY_SUBSCRIBER
     }

@@ -52,6 +52,7 @@ pub struct PushResult {
     pub retry_after_ms: Option<i64>,
     pub kept: Option<i32>,
     pub trace: Option<Box<str>>,
+    pub succeeded_to: Option<MessageId>,
 }
 
 impl PushResult {
@@ -311,7 +312,7 @@ fn read_job(frame: &[u8], at: &mut usize) -> Result<NamedJob, WireError> {
 }
 
 fn read_finished(frame: &[u8], at: &mut usize) -> Result<TFinishedJobs, WireError> {
-    let mut jobs = TFinishedJobs::new(None, None, None, None, None, None);
+    let mut jobs = TFinishedJobs::new(None, None, None, None, None, None, None);
     while let Some(field) = Binary::field(frame, at, 0)? {
         match (field.id, field.kind) {
             (1, Kind::I16) => jobs.partition_i_d = Some(binary::read_i16(frame, at)?),
@@ -322,6 +323,7 @@ fn read_finished(frame: &[u8], at: &mut usize) -> Result<TFinishedJobs, WireErro
             (4, kind) => return Err(WireError::BadType(kind.binary_code())),
             (5, Kind::I32) => jobs.attempt = Some(binary::read_i32(frame, at)?),
             (6, Kind::String) => jobs.reason = Some(one_line(Binary::string(frame, at)?)),
+            (7, Kind::Bool) => jobs.succeeded = Some(Binary::bool(frame, at)?),
             (_, kind) => skip::<Binary>(frame, at, kind, 3)?,
         }
     }
@@ -352,6 +354,7 @@ fn read_result(frame: &[u8], at: &mut usize) -> Result<PushResult, WireError> {
             (5, Kind::I64) => result.retry_after_ms = Some(binary::read_i64(frame, at)?),
             (6, Kind::I32) => result.kept = Some(binary::read_i32(frame, at)?),
             (7, Kind::String) => result.trace = bounded_trace(Binary::string(frame, at)?),
+            (8, Kind::Struct) => result.succeeded_to = read_id(frame, at)?,
             (_, kind) => skip::<Binary>(frame, at, kind, 3)?,
         }
     }
@@ -407,9 +410,18 @@ mod tests {
     async fn a_frame_from_stock_thrift_is_read_and_no_prefix_of_it_is() {
         let reason = format!("a\nb\u{1b}{}", "c".repeat(5000));
         let job = TRunningJob::new(-1, 2, vec![crate::wire::wire_id(MessageId::new(3, 4))], 5, 6);
-        let finished = TFinishedJobs::new(2, 3, vec![4; 12], 1, 5, "why".to_owned());
+        let finished = TFinishedJobs::new(2, 3, vec![4; 12], 1, 5, "why".to_owned(), true);
         let frame = TConsumerFrame::new(
-            vec![TPushResult::new(7, 2, 3, reason, 8, 1, "a\r\n\tb\u{1b}\n".to_owned())],
+            vec![TPushResult::new(
+                7,
+                2,
+                3,
+                reason,
+                8,
+                1,
+                "a\r\n\tb\u{1b}\n".to_owned(),
+                crate::wire::wire_id(MessageId::new(5, 6)),
+            )],
             true,
             vec![job.clone()],
             9,
@@ -428,6 +440,7 @@ mod tests {
             retry_after_ms: Some(8),
             kept: Some(1),
             trace: Some("a\n\tb".into()),
+            succeeded_to: Some(MessageId::new(5, 6)),
         };
         assert_eq!(
             notices,

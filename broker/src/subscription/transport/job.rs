@@ -6,7 +6,7 @@ use hqueue_protocol::generated::TPushFailure;
 
 use super::frames::PushResult;
 use super::link::{Lost, PushHandle};
-use crate::subscription::outcome::Outcome;
+use crate::subscription::outcome::{Exchange, Outcome};
 
 /// What a result says about the messages of a push.
 #[derive(Debug, PartialEq, Eq)]
@@ -61,12 +61,14 @@ pub struct Job {
 }
 
 impl Job {
-    /// Waits for the next report on a push that now has this many messages. This is cancel safe.
-    pub async fn report(&mut self, messages: u32) -> Result<Report, Lost> {
-        match self.unread.take() {
-            Some(report) => Ok(report),
-            None => Ok(Report::of(self.handle.result().await?, messages)),
+    /// Waits for the next report on a push that now has this many messages, and notes its successes in `exchange`. This is cancel safe.
+    pub async fn report(&mut self, messages: u32, exchange: &mut Exchange) -> Result<Report, Lost> {
+        if let Some(report) = self.unread.take() {
+            return Ok(report);
         }
+        let result = self.handle.result().await?;
+        exchange.succeeded_to = result.succeeded_to;
+        Ok(Report::of(result, messages))
     }
 }
 

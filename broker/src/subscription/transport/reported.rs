@@ -35,6 +35,7 @@ impl Reported {
         let tasks = worker.and_then(|worker| worker.tasks.as_ref());
         let Some((partition, mut finished)) = jobs.partition_i_d.zip(parse(jobs, tasks)) else { return };
         finished.worker = worker.and_then(|worker| worker.address.clone());
+        finished.has_succeeded = jobs.succeeded == Some(true);
         let messages = self.messages + finished.messages();
         let bytes = self.bytes + finished.bytes() + ENTRY_BYTES;
         if messages <= MAX_MESSAGES && charge(bytes) {
@@ -100,7 +101,7 @@ mod tests {
     }
 
     fn consumed(runs: Vec<u8>) -> TFinishedJobs {
-        TFinishedJobs::new(3, 7, runs, None, None, None)
+        TFinishedJobs::new(3, 7, runs, None, None, None, None)
     }
 
     #[test]
@@ -115,7 +116,8 @@ mod tests {
         for runs in [vec![], vec![0; 13], run(-1, 0, 1), run(9, -1, 2), run(9, 0, 0), run(9, i16::MAX, 2), run(i64::MAX, 0, 1)] {
             assert_eq!(parse(&consumed(runs.clone()), None), None, "{runs:?}");
         }
-        let failed = |failure, attempt, count| parse(&TFinishedJobs::new(3, 7, run(9, 0, count), failure, attempt, None), None);
+        let failed =
+            |failure, attempt, count| parse(&TFinishedJobs::new(3, 7, run(9, 0, count), failure, attempt, None, None), None);
         assert_eq!([failed(2, 1, 1), failed(99, 1, 1), failed(1, 0, 1), failed(3, 1, 2)], [None, None, None, None]);
         assert_eq!(failed(3, 1, 1).unwrap().end, End::Reply(Reply::Rejected));
     }

@@ -61,6 +61,7 @@ impl Results {
                 // The messages after the kept ones were given back, so they have not failed.
                 result.kept = result.kept.or((earlier.kept == Some(result.consumed)).then_some(0));
                 result.consumed = result.consumed.saturating_add(earlier.consumed);
+                result.succeeded_to = result.succeeded_to.or(earlier.succeeded_to);
             }
             Some(_) => result.consumed = -1,
             None => {}
@@ -185,6 +186,16 @@ mod tests {
         assert_eq!(merged(&[(3, Some(1)), (0, None)]), Poll::Ready((3, None)));
         assert_eq!(merged(&[(3, Some(1)), (2, None)]), Poll::Ready((-1, None)));
         assert_eq!(merged(&[(3, None), (2, None)]), Poll::Ready((3, None)));
+    }
+
+    #[test]
+    fn a_merged_result_keeps_the_earlier_successes() {
+        let succeeded_to = Some(MessageId::new(5, 0));
+        let mut table = Results::default();
+        table.expect(1);
+        table.deliver(PushResult { id: 1, consumed: 1, kept: Some(1), succeeded_to, ..PushResult::default() });
+        table.deliver(PushResult { id: 1, consumed: 1, ..PushResult::default() });
+        assert_eq!(table.poll(1, None, Waker::noop()).map(|result| result.succeeded_to), Poll::Ready(succeeded_to));
     }
 
     #[test]

@@ -147,7 +147,13 @@ impl Pusher {
             let wait = if is_job { JOB_AFTER } else { left };
             left = left.saturating_sub(wait);
             // Progress matters only if the push is lost or slow. Otherwise it would cost a wakeup for each job.
-            match self.deadline.within(wait, handle.result_beyond_progress(job.map(|job| job.messages))).await {
+            let answer = self.deadline.within(wait, handle.result_beyond_progress(job.map(|job| job.messages))).await;
+            if let (Some(job), Some(Ok(result))) = (job, &answer)
+                && result.succeeded_to.is_some()
+            {
+                job.exchange.lock().succeeded_to = result.succeeded_to;
+            }
+            match answer {
                 Some(Ok(result)) => match Report::of(result, call.map_or(0, |call| call.messages)) {
                     Report::Ended { outcome, acknowledged, trace } => {
                         if trace.is_some()

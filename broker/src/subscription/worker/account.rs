@@ -135,7 +135,7 @@ impl Account {
             ..reported_flight(applied.first, &ending.ids, &applied.source)
         };
         let outcome = outcome_of(applied);
-        let mut call = Call::ended(flight, &outcome, is_attempt(applied.reply), &[], Exchange::default());
+        let mut call = Call::ended(flight, &outcome, is_attempt(applied.reply), &[], reported_exchange(&applied.source));
         if is_from_former_owner(applied) {
             call.details = None;
         } else if ending.how == How::Consumed {
@@ -200,6 +200,10 @@ pub(super) fn reported_flight(first: MessageId, ids: &IdRanges, result: &Finishe
         attempts: 0,
         is_redelivery: false,
     }
+}
+
+pub(super) fn reported_exchange(result: &Finished) -> Exchange {
+    Exchange { succeeded_to: result.has_succeeded.then_some(MessageId::MAX), ..Exchange::default() }
 }
 
 /// Whether a reply uses up an attempt of its first message.

@@ -7,14 +7,14 @@ use std::time::Duration;
 use hqueue_delivery::{Action, Demand, Epoch, Event, HoldEvent, Jobs, Need, Recovery, Unadopted};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::account::reported_flight;
+use super::account::{reported_exchange, reported_flight};
 use super::claims::{await_regrouping, claim_results};
 use super::host::Host;
 use super::keeper;
 use super::state::WorkerState;
 use crate::subscription::checkpoint::Checkpointed;
 use crate::subscription::endpoint::{Source, WorkerReports};
-use crate::subscription::outcome::{Exchange, Outcome};
+use crate::subscription::outcome::Outcome;
 use crate::subscription::report::{Call, What};
 
 /// A slow metadata store delays the first push of an epoch by no more than this.
@@ -80,7 +80,7 @@ fn note_successes(worker: &impl Host, reports: &WorkerReports<'_>) {
         let state = worker.lock();
         let ids = state.delivery.hold().valid_runs(result, state.delivery.report().checkpoint.id);
         let Some(first) = ids.first().map(|run| *run.start()) else { continue };
-        let call = Call::ended(reported_flight(first, &ids, result), &Outcome::Consumed(1), true, &[], Exchange::default());
+        let call = Call::ended(reported_flight(first, &ids, result), &Outcome::Consumed(1), true, &[], reported_exchange(result));
         worker.context().note(worker.partition(), What::Call(Call { ids, is_reported: true, details: None, ..call }));
     }
 }

@@ -137,6 +137,7 @@ const (
 	FinishedJobsFailure     = 4
 	FinishedJobsAttempt     = 5
 	FinishedJobsReason      = 6
+	FinishedJobsSucceeded   = 7
 )
 
 // TTask
@@ -233,6 +234,7 @@ const (
 	PushResultRetryAfterMs = 5
 	PushResultKept         = 6
 	PushResultTrace        = 7
+	PushResultSucceededTo  = 8
 )
 
 // TSkippedJob

@@ -64,7 +64,7 @@ fn merge(results: &[TFinishedJobs]) -> Vec<TFinishedJobs> {
         }
     }
     for ((partition, epoch), runs) in consumed {
-        merged.push(TFinishedJobs::new(partition, epoch, runs, None, None, None));
+        merged.push(TFinishedJobs::new(partition, epoch, runs, None, None, None, None));
     }
     merged
 }

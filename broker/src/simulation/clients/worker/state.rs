@@ -37,7 +37,7 @@ impl Job {
     fn finished(&self) -> Option<TFinishedJobs> {
         let failure = self.result.as_ref()?.failure;
         let run = run_of(self.name.ids.as_ref()?.first()?);
-        let finished = TFinishedJobs::new(self.name.partition_i_d, self.epoch?, run, failure, self.name.attempt, None);
+        let finished = TFinishedJobs::new(self.name.partition_i_d, self.epoch?, run, failure, self.name.attempt, None, None);
         (failure != Some(TPushFailure::BUSY.0)).then_some(finished)
     }
 }
@@ -126,7 +126,7 @@ impl State {
 }
 
 pub(super) fn result_of(id: i64, consumed: i32, failure: Option<i32>, kept: Option<i32>) -> TPushResult {
-    let mut result = TPushResult::new(id, consumed, failure, None, None, kept, None);
+    let mut result = TPushResult::new(id, consumed, failure, None, None, kept, None, None);
     if failure == Some(DEFERRED.0) {
         result.failure = Some(TPushFailure::BUSY.0);
         result.retry_after_ms = DEFERRAL.as_millis().try_into().ok();

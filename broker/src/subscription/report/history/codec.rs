@@ -85,6 +85,8 @@ enum StoredResult {
     Failed,
     NoAnswer,
     AcknowledgedFailure,
+    /// Consumed, and confirmed as successes up to this distance before the call's last message.
+    Succeeded(i64),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -163,8 +165,11 @@ impl<'a> Encoder<'a> {
             batch_id: details.batch_id.as_deref(),
             topic: details.topic.as_deref(),
         });
+        let last = ordinal(call.consumed_to.unwrap_or(call.last));
         let result = match call.result {
-            CallResult::Consumed => StoredResult::Consumed,
+            CallResult::Consumed => {
+                call.succeeded_to.map_or(StoredResult::Consumed, |to| StoredResult::Succeeded(last - ordinal(to)))
+            }
             CallResult::Busy(_) => StoredResult::Busy,
             CallResult::Refused(_) => StoredResult::Refused,
             CallResult::Failed(_) if call.consumed_to.is_some() => StoredResult::AcknowledgedFailure,
@@ -173,7 +178,7 @@ impl<'a> Encoder<'a> {
         };
         StoredCall {
             first: ordinal(call.first) - start,
-            last: ordinal(call.consumed_to.unwrap_or(call.last)) - start,
+            last: last - start,
             endpoint,
             attempt: call.attempt,
             result,
@@ -237,8 +242,14 @@ impl StoredCall<'_> {
         let start = ordinal(*ids.first()?.start());
         let last = id_of(start.checked_add(self.last)?);
         let error = self.error.map(Box::from);
+        let succeeded_to = match self.result {
+            StoredResult::Succeeded(distance) => Some(id_of(ordinal(last).checked_sub(distance)?)),
+            _ => None,
+        };
+        let is_consumed =
+            matches!(self.result, StoredResult::Consumed | StoredResult::Succeeded(_) | StoredResult::AcknowledgedFailure);
         let result = match self.result {
-            StoredResult::Consumed => CallResult::Consumed,
+            StoredResult::Consumed | StoredResult::Succeeded(_) => CallResult::Consumed,
             StoredResult::Busy => CallResult::Busy(error),
             StoredResult::Refused => CallResult::Refused(error?),
             StoredResult::Failed | StoredResult::AcknowledgedFailure => CallResult::Failed(error?),
@@ -259,7 +270,8 @@ impl StoredCall<'_> {
             first: id_of(start.checked_add(self.first)?),
             last,
             gaps: Vec::new(),
-            consumed_to: matches!(self.result, StoredResult::Consumed | StoredResult::AcknowledgedFailure).then_some(last),
+            consumed_to: is_consumed.then_some(last),
+            succeeded_to,
             endpoint: (*endpoints.get(self.endpoint)?).into(),
             attempt: self.attempt,
             result,

@@ -113,6 +113,7 @@ final class FieldIds {
   static final int FINISHED_JOBS_FAILURE = 4;
   static final int FINISHED_JOBS_ATTEMPT = 5;
   static final int FINISHED_JOBS_REASON = 6;
+  static final int FINISHED_JOBS_SUCCEEDED = 7;
 
   // TTask
   static final int TASK_TOPIC = 1;
@@ -193,6 +194,7 @@ final class FieldIds {
   static final int PUSH_RESULT_RETRY_AFTER_MS = 5;
   static final int PUSH_RESULT_KEPT = 6;
   static final int PUSH_RESULT_TRACE = 7;
+  static final int PUSH_RESULT_SUCCEEDED_TO = 8;
 
   // TSkippedJob
   static final int SKIPPED_JOB_MESSAGE = 1;
