@@ -95,7 +95,7 @@ impl Tasks {
     /// All tries of a delayed or idempotent job have one idempotency key. To stay within the default deduplication window, they end 90 s
     /// after one whose outcome is unknown. If the queue has a shorter window, keep [`retry_for`](Self::retry_for) below it.
     ///
-    /// A named job is identified by its name instead. After a try whose outcome is unknown, it is retried only until 30 s before it is due,
+    /// A named job is identified by its name instead. After a try whose outcome is unknown, it is retried only until 1 s before it is due,
     /// since it could otherwise run twice. The result's `replaced` or `duplicate` may then refer to that try.
     pub async fn enqueue_with<A: Serialize>(
         &self,

@@ -105,7 +105,7 @@ impl Backlog {
         for (mut job, outcome) in jobs.into_iter().zip(outcomes) {
             let pause = outcome.as_ref().err().and_then(|error| self.pause_after(&mut job, error, began, dice));
             // A broker up to 0.1.4 takes a call for each named job.
-            if outcome.is_ok() && matches!(Way::of(&job), Way::Named { .. }) {
+            if outcome.is_ok() && matches!(Way::of(&job, now), Way::Named { .. }) {
                 job.ticket.renew(now);
             }
             job.ticket.end_try(outcome);
@@ -135,7 +135,7 @@ impl Backlog {
         }
         if error.may_have_been_carried_out() {
             // The sender has already repeated a batch for as long as it could.
-            let until = began + repeatable_for(job.options.as_ref()?);
+            let until = began + repeatable_for(job.options.as_ref()?, began);
             job.tries.repeatable_until.get_or_insert(until);
         }
         job.tries.failures = job.tries.failures.saturating_add(1);

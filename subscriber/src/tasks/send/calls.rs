@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::backlog::Backlog;
-use super::requests::repeatable_for;
+use super::requests::patience_before_repeat;
 use crate::partition_of_key;
 use crate::put::{Job, LEGACY_FOR, PutArgs, owner_of};
 
@@ -42,11 +42,11 @@ pub(super) enum Way {
 }
 
 impl Way {
-    pub(super) fn of(job: &Job) -> Self {
+    pub(super) fn of(job: &Job, now: Instant) -> Self {
         match &job.options {
             None => Self::Numbered,
             Some(options) if options.naming.is_none() => Self::Tagged,
-            Some(options) => Self::Named { is_repeatable: !repeatable_for(options).is_zero() },
+            Some(_) => Self::Named { is_repeatable: patience_before_repeat(job, now).is_some() },
         }
     }
 }
@@ -106,7 +106,7 @@ impl Calls {
 
     /// Returns the job if it has to wait.
     fn add(&mut self, planned: &mut Vec<Call>, job: Job, partition: i16, now: Instant) -> Option<Job> {
-        let way = Way::of(&job);
+        let way = Way::of(&job, now);
         let key = order_key(&job);
         let bytes = PutArgs::message_len(&job.message) + job.options.as_deref().map_or(0, PutArgs::extra_for);
         let open = planned.iter_mut().rfind(|call| call.partition == partition && call.way == way);

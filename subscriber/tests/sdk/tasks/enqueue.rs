@@ -73,6 +73,9 @@ async fn a_lost_reply_stores_nothing_twice() {
     assert_eq!(tasks.cancel("late", None).await, Ok(true));
 
     proxy.lose_reply("publishNamed");
+    tasks.enqueue_with(&REPORT, &(), &JobOptions::new().name("soon").delay(Duration::from_secs(29))).await.unwrap();
+
+    proxy.lose_reply("publishNamed");
     let due = tasks.enqueue_with(&REPORT, &(), &JobOptions::new().name("due")).await;
     assert!(matches!(due, Err(Error::Unknown(_))), "{due:?}");
     broker.stop().await;

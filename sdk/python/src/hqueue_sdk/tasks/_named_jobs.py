@@ -31,8 +31,15 @@ class NamedJob:
         """A broker keeps one pending job for each."""
         self.order = None if request.delay or request.deliver_at else key_hash(key)
         """A job without a time is released at once, so it could overtake the other jobs of its key."""
-        self.repeatable_until = time.monotonic() + request.repeatable_for() - margin
         self.outcome: Result | None = None
+        self._repeatable_for = request.repeatable_for
+        self._margin = margin
+        self.begin()
+
+    def begin(self) -> None:
+        """A delay counts from the first try that may store the job, so the wait for its turn does not shorten the time for repeats."""
+        if not (isinstance(self.outcome, Error) and self.outcome.maybe_stored):
+            self.repeatable_until = time.monotonic() + self._repeatable_for() - self._margin
 
 
 class _Group:
@@ -112,6 +119,8 @@ async def _try_together(destination: Destination, jobs: Sequence[NamedJob], star
         _encode.sequence(_fields.PUBLISH_NAMED_MANY_ARGS_REQUESTS, STRUCT, [job.request + STOP for job in jobs]),
         _encode.sequence(_fields.PUBLISH_NAMED_MANY_ARGS_NAMINGS, STRUCT, [job.naming + STOP for job in jobs]),
     ]
+    for job in jobs:
+        job.begin()
     tries = Tries(destination, started, min(job.repeatable_until for job in jobs), may_create=True)
     failure: Error = NetworkError("the shared call has ended without a result for this job")
     try:
@@ -129,6 +138,7 @@ async def _try_together(destination: Destination, jobs: Sequence[NamedJob], star
 async def _finish(destination: Destination, job: NamedJob, started: float) -> _decode.Published:
     if isinstance(job.outcome, _decode.Published):
         return job.outcome
+    job.begin()
     tries = Tries(destination, started, job.repeatable_until, may_create=True)
     if job.outcome is not None:
         tries.follow(job.outcome)
