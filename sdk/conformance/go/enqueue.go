@@ -47,6 +47,12 @@ func (s *service) enqueueMany(ctx context.Context, path string) ([]any, error) {
 	sharesTransaction := len(lines) > 0 && !slices.ContainsFunc(lines, func(words []string) bool { return !slices.Contains(words, "transaction=fake") })
 	jobs := func(yield func(tasks.Job) bool) {
 		for _, words := range lines {
+			if words[0] == "cancel" {
+				wasPending, err := s.registry.Cancel(ctx, words[1], "")
+				exitOnError(err)
+				say("cancelled", wasPending)
+				continue
+			}
 			options := parseJobOptions(words[2:])
 			if sharesTransaction {
 				options.Transaction = nil
@@ -56,10 +62,14 @@ func (s *service) enqueueMany(ctx context.Context, path string) ([]any, error) {
 			}
 		}
 	}
+	hasCancel := slices.ContainsFunc(lines, func(words []string) bool { return words[0] == "cancel" })
+	hasName := slices.ContainsFunc(lines, func(words []string) bool { return pairs(words[2:])["name"] != "" })
 	var count int
 	var err error
 	if sharesTransaction {
 		count, err = s.registry.EnqueueManyIn(ctx, transactions["fake"], jobs)
+	} else if hasName && !hasCancel {
+		count, err = s.registry.EnqueueAll(ctx, slices.Collect(jobs))
 	} else {
 		count, err = s.registry.EnqueueMany(ctx, jobs)
 	}

@@ -179,10 +179,24 @@ final class TasksCommand {
   }
 
   private long enqueueMany(List<String> lines) throws EnqueueManyException {
-    Stream<Job> jobs = lines.stream().map(line -> line.split(" ")).map(job -> byName.get(job[0]).job(job[1], jobOptions(job)));
-    // Only the jobs of a collection share a statement.
-    boolean hasTransaction = lines.stream().anyMatch(line -> line.contains(" transaction="));
-    return tasks.enqueueMany(hasTransaction ? jobs.collect(Collectors.toList()) : jobs::iterator);
+    Stream<String[]> jobLines = lines.stream().map(line -> line.split(" ")).filter(words -> !runIfCancel(words));
+    Stream<Job> jobs = jobLines.map(job -> byName.get(job[0]).job(job[1], jobOptions(job)));
+    boolean hasCancel = lines.stream().anyMatch(line -> line.startsWith("cancel "));
+    // An invalid job has to fail within the call.
+    boolean needsList = lines.stream().anyMatch(line -> line.matches(".* (transaction|name)=.*") && !line.contains(" idempotency="));
+    return tasks.enqueueMany(needsList && !hasCancel ? jobs.collect(Collectors.toList()) : jobs::iterator);
+  }
+
+  private boolean runIfCancel(String[] words) {
+    if (!words[0].equals("cancel")) {
+      return false;
+    }
+    try {
+      Adapter.print("cancelled", tasks.cancel(words[1]));
+    } catch (HQueueException error) {
+      exit(error);
+    }
+    return true;
   }
 
   private void work() {

@@ -6,14 +6,14 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import hqueue_sdk
 from events import code, follow, say, status_text
-from hqueue_sdk.tasks import EnqueueManyError, Task, Tasks, current_message
+from hqueue_sdk.tasks import EnqueueManyError, PreparedJob, Task, Tasks, current_message
 
 DURATIONS = ("retry-min", "retry-max", "timeout", "expires", "every", "delay")
 
@@ -126,9 +126,17 @@ class Service:
         self._recordings.enter_context(self._tasks.recording())
 
     def many(self, file: str) -> str:
-        jobs = [self._declared[task].using(**keywords(words)).job(value) for task, value, *words in read_jobs(file)]
+        def jobs() -> Iterator[PreparedJob]:
+            for task, value, *words in lines:
+                if task == "cancel":
+                    say("cancelled", self.cancel(value))
+                else:
+                    yield self._declared[task].using(**keywords(words)).job(value)
+
+        lines = read_jobs(file)
+        has_cancel = any(words[0] == "cancel" for words in lines)
         try:
-            return str(self._tasks.enqueue_many(jobs))
+            return str(self._tasks.enqueue_many(jobs() if has_cancel else list(jobs())))
         except EnqueueManyError as error:
             say("taken", error.taken)
             for each in error.failed:

@@ -35,6 +35,16 @@ def test_named_jobs_share_a_call(broker: Broker, serve: Serve, proxy: Proxy, opt
     assert {name: row["key"] for name, row in pending(broker).items()} == {f"n{n}": "acme" if options else f"n{n}" for n in range(COUNT)}
 
 
+def test_an_iterable_can_cancel_a_job_that_it_has_given(broker: Broker, serve: Serve, language: str) -> None:
+    read_ahead = 1 if language in ("rust", "typescript") else 0
+    lines = reminders()[:6]
+    lines.insert(3 + read_ahead, "cancel n2")
+    web = serve(broker.url, "mail")
+    assert web.many(lines) == ["return", "6"]
+    assert web.said("cancelled") == [["true"]]
+    assert set(pending(broker)) == {"n0", "n1", "n3", "n4", "n5"}
+
+
 def test_concurrent_named_jobs_share_calls(broker: Broker, serve: Serve, proxy: Proxy) -> None:
     def shares_a_call() -> bool:
         assert web.together(reminders()) == []

@@ -3,6 +3,7 @@
 import json
 import re
 
+import pytest
 from proxy import Proxy
 from service import HOUR, Serve, Service
 
@@ -45,3 +46,11 @@ def test_jobs_outside_a_transaction_are_written_with_one_warning(serve: Serve, p
     [warning] = web.finish().logged("not in a transaction")
     assert "ERROR" not in warning
     assert len(web.said("statement")) == 2
+
+
+def test_jobs_outside_a_transaction_do_not_share_a_statement(serve: Serve, proxy: Proxy, language: str) -> None:
+    if language == "rust":
+        pytest.skip("the application runs the statements")
+    web = serve(proxy.url, "mail")
+    assert web.many(f"mail {n} transaction=autocommit" for n in range(3)) == ["return", "3"]
+    assert len(web.said("statement")) == 3

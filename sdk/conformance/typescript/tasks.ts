@@ -90,8 +90,20 @@ export async function serveTasks(queue: string, declarations: string[]): Promise
   const tasks = new Tasks(queue, { logger, timeoutMs: optionalNumber(RETRY_MS), dedupWindowMs: optionalNumber(DEDUP_MS) });
   const declared = Object.fromEntries(declarations.map((each) => declare(tasks, each)).map((task) => [task.name, task]));
   const enqueue = ([task, script, ...words]: string[]) => declared[task].enqueue({ script }, enqueueOptions(words));
-  function* jobsOf(file: string): Generator<Job> {
-    for (const [task, script, ...words] of linesOf(file)) yield declared[task].job({ script }, enqueueOptions(words));
+  const jobOf = ([task, script, ...words]: string[]) => declared[task].job({ script }, enqueueOptions(words));
+  async function* withCancels(lines: string[][]): AsyncGenerator<Job> {
+    for (const words of lines) {
+      if (words[0] === "cancel") say("cancelled", String(await tasks.cancel({ name: words[1] })));
+      else yield jobOf(words);
+    }
+  }
+  function* lazily(lines: string[][]): Generator<Job> {
+    for (const words of lines) yield jobOf(words);
+  }
+  function jobsOf(file: string): Iterable<Job> | AsyncIterable<Job> {
+    const lines = linesOf(file);
+    if (lines.some(([first]) => first === "cancel")) return withCancels(lines);
+    return lines.flat().some((word) => word.startsWith("name=")) ? lines.map(jobOf) : lazily(lines);
   }
   const calls: Record<string, (...words: string[]) => Promise<string | void> | void> = {
     enqueue: async (...words) => ((await enqueue(words)).duplicate ? "duplicate" : undefined),

@@ -52,9 +52,17 @@ func (e *ManyError) Unwrap() error {
 // EnqueueMany stores jobs in chunks, keeps the order of each key, and returns how many are stored, including duplicates. RetryFor applies
 // to each chunk. It is not atomic: after a failure it stops, and returns a [*ManyError].
 //
-// A job with a Transaction is written before the next one is taken, so the sequence may commit in between. [Registry.EnqueueManyIn] is faster.
+// A job with a Name or a Transaction is stored before the next one is taken, so the sequence may cancel it, commit or block in between.
+// [Registry.EnqueueAll] and [Registry.EnqueueManyIn] are faster for such jobs.
 func (r *Registry) EnqueueMany(ctx context.Context, jobs iter.Seq[Job]) (int, error) {
-	return r.enqueueMany(ctx, nil, jobs)
+	b := bulk{registry: r}
+	return b.run(ctx, jobs)
+}
+
+// EnqueueAll is like [Registry.EnqueueMany], but jobs with a Name share their calls too.
+func (r *Registry) EnqueueAll(ctx context.Context, jobs []Job) (int, error) {
+	b := bulk{registry: r, isFromSlice: true}
+	return b.run(ctx, slices.Values(jobs))
 }
 
 // EnqueueManyIn is like [Registry.EnqueueMany], but puts all jobs into the outbox of one transaction, with one statement for each chunk.
@@ -63,11 +71,13 @@ func (r *Registry) EnqueueManyIn(ctx context.Context, tx Transaction, jobs iter.
 	if tx == nil {
 		return 0, usagef("EnqueueManyIn needs a transaction")
 	}
-	return r.enqueueMany(ctx, tx, jobs)
+	b := bulk{registry: r, transaction: tx}
+	return b.run(ctx, jobs)
 }
 
-func (r *Registry) enqueueMany(ctx context.Context, tx Transaction, jobs iter.Seq[Job]) (int, error) {
-	b := &bulk{registry: r, transaction: tx, ways: map[string]way{}, slots: map[slot]bool{}}
+func (b *bulk) run(ctx context.Context, jobs iter.Seq[Job]) (int, error) {
+	b.ways = map[string]way{}
+	b.slots = map[slot]bool{}
 	b.takeAll(ctx, jobs)
 	if len(b.failed) > 0 {
 		return b.taken - len(b.failed), &ManyError{Taken: b.taken, Failed: b.failed}
@@ -92,6 +102,7 @@ type bulk struct {
 	registry *Registry
 	// transaction is that of EnqueueManyIn, or nil.
 	transaction Transaction
+	isFromSlice bool
 	taken       int
 	failed      []FailedJob
 	// chunk holds the last jobs taken, which are not sent yet.
@@ -123,7 +134,8 @@ func (b *bulk) take(ctx context.Context, job Job) {
 	size := sizeOf(put)
 	// A failure reports the job as it was given, so that it can go into another transaction.
 	bound := job.in(b.transaction)
-	goesAlone := job.registry != r || bound.err != nil || job.options.Transaction != nil || r.currentRecording() != nil
+	cannotWait := job.options.Transaction != nil || (put.Name != "" && !b.isFromSlice)
+	goesAlone := job.registry != r || bound.err != nil || cannotWait || r.currentRecording() != nil
 	isOrdered := put.Key != "" && put.Delay == 0 && put.DeliverAt.IsZero()
 	how := way{isIdempotent: put.IdempotencyKey != "", isNamed: put.Name != ""}
 	earlier, hasEarlier := b.ways[put.Key]

@@ -5,6 +5,7 @@ import itertools
 
 import pytest
 
+from hqueue_sdk import NetworkError
 from hqueue_sdk.tasks import EnqueueManyError, Tasks
 
 
@@ -31,6 +32,26 @@ def test_async_iterables(tasks, note, queue):
     assert asyncio.run(tasks.aenqueue_many(jobs())) == 2501
     assert asyncio.run(tasks.aenqueue_many([])) == 0
     assert numbers(queue) == list(range(2500))
+
+
+def test_a_named_job_is_stored_before_a_generator_continues(tasks, note):
+    later = note.using(name="later", delay=3600)
+
+    async def jobs():
+        yield later.job(0)
+        assert (await later.aenqueue(1)).replaced
+
+    assert asyncio.run(tasks.aenqueue_many(jobs())) == 1
+
+
+def test_the_time_for_repeats_starts_again_unless_the_job_may_be_stored(tasks, note):
+    job = tasks._sender.named_job(note.using(name="later", delay=40).job(0)._request)
+    job.outcome = NetworkError("lost")
+    for maybe_stored in (False, True):
+        job.outcome.maybe_stored = maybe_stored
+        job.repeatable_until = 0
+        job.begin()
+        assert (job.repeatable_until == 0) == maybe_stored
 
 
 def test_the_jobs_before_an_exception_of_the_iterable_are_stored(tasks, note, queue):

@@ -152,11 +152,12 @@ def test_a_generator_may_end_the_transaction_between_its_jobs(shop):
     assert shop.committed() == ["commit", "commit"]
 
 
-def test_a_statement_that_fails_reports_its_whole_chunk(shop):
-    with psycopg.connect(shop.url, autocommit=True) as connection:
-        jobs = shop.jobs(connection, *range(3500))
-        jobs[1200] = shop.note.using(transaction=connection, delay=400 * 86400).job("too late")
+@pytest.mark.parametrize(("autocommit", "failed", "committed"), [(False, [0, 1, 2, 3], []), (True, [2], [0, 1])])
+def test_a_refused_job_fails_the_earlier_ones_only_in_a_transaction(shop, autocommit, failed, committed):
+    with psycopg.connect(shop.url, autocommit=autocommit) as connection:
+        jobs = shop.jobs(connection, *range(4))
+        jobs[2] = shop.note.using(transaction=connection, delay=400 * 86400).job("too late")
         with pytest.raises(EnqueueManyError, match="366 days") as raised:
             shop.tasks.enqueue_many(jobs)
-    assert [each.index for each in raised.value.failed] == list(range(1000, raised.value.taken))
-    assert shop.committed() == list(range(1000))
+    assert [each.index for each in raised.value.failed] == failed
+    assert shop.committed() == committed

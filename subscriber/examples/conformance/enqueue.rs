@@ -3,14 +3,18 @@
 use std::convert::Infallible;
 use std::fs::read_to_string;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use hqueue::tasks::{JobOptions, Task, Tasks};
 use hqueue::{Error, IfPending, Published};
+use tokio::runtime::Handle;
+use tokio::task::block_in_place;
 
 use super::tasks::{Argument, millis, option, task_named};
 use super::{code, invalid};
 
 const IN_TRANSACTION: &str = " transaction=fake";
+const CANCEL: &str = "cancel ";
 
 /// A job in a transaction has no receipt.
 pub async fn one(tasks: &Tasks, line: &str) -> Result<Option<Published>, Error> {
@@ -42,20 +46,32 @@ pub async fn together(tasks: &Tasks, file: &str) -> Result<(), Error> {
 pub async fn many(tasks: &Tasks, file: &str) -> Result<usize, Error> {
     let text = read_to_string(file).map_err(invalid)?;
     let lines = text.lines().map(parse).collect::<Result<Vec<_>, _>>()?;
-    let jobs = lines.iter().map(|(task, argument, options)| task.job_with(argument, options));
+    let job_lines = text.lines().zip(&lines).filter(|(line, _)| !run_if_cancel(tasks, line));
+    let jobs = job_lines.map(|(_, (task, argument, options))| task.job_with(argument, options));
     if text.contains(IN_TRANSACTION) {
         for (sql, parameters) in tasks.outbox_statements(jobs)? {
             print_statement(sql, parameters).await.map_err(invalid)?;
         }
         return Ok(lines.len());
     }
-    tasks.enqueue_many(jobs).await.map_err(|error| {
+    let needs_list = text.contains(" name=") && !text.lines().any(|line| line.starts_with(CANCEL));
+    let result = if needs_list { tasks.enqueue_all(jobs.collect()).boxed() } else { tasks.enqueue_many(jobs) };
+    result.await.map_err(|error| {
         println!("taken {}", error.taken);
         for failed in &error.failed {
             println!("failed {} {}", failed.index, describe(&failed.error));
         }
         invalid(error)
     })
+}
+
+fn run_if_cancel(tasks: &Tasks, line: &str) -> bool {
+    let Some(name) = line.strip_prefix(CANCEL) else { return false };
+    match block_in_place(|| Handle::current().block_on(tasks.cancel(name, None))) {
+        Ok(was_pending) => println!("cancelled {was_pending}"),
+        Err(error) => eprintln!("{error}"),
+    }
+    true
 }
 
 pub fn describe(error: &Error) -> String {

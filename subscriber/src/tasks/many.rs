@@ -46,15 +46,22 @@ impl Tasks {
     ///
     /// It holds about 1,000 jobs or 1 MiB at a time, and [`retry_for`](Self::retry_for) applies to each such chunk. It is not atomic: it
     /// stops at the first failure, and the earlier jobs stay stored. If the future is dropped, the current chunk may be partly stored.
+    ///
+    /// Named jobs are stored one by one, because the iterator may block or cancel them. [`enqueue_all`](Self::enqueue_all) is faster.
     pub fn enqueue_many<'a>(
         &'a self,
         jobs: impl IntoIterator<Item = NewJob, IntoIter: Send + 'a>,
     ) -> BoxFuture<'a, Result<usize, EnqueueManyError>> {
         // Without the box, the compiler cannot prove the caller's future `Send` if the iterator has a closure that takes a reference.
-        Box::pin(self.enqueue_chunks(jobs.into_iter()))
+        Box::pin(self.enqueue_chunks(jobs.into_iter(), true))
     }
 
-    async fn enqueue_chunks(&self, jobs: impl Iterator<Item = NewJob>) -> Result<usize, EnqueueManyError> {
+    /// Like [`enqueue_many`](Self::enqueue_many), but named jobs share their calls too.
+    pub async fn enqueue_all(&self, jobs: Vec<NewJob>) -> Result<usize, EnqueueManyError> {
+        Box::pin(self.enqueue_chunks(jobs.into_iter(), false)).await
+    }
+
+    async fn enqueue_chunks(&self, jobs: impl Iterator<Item = NewJob>, is_lazy: bool) -> Result<usize, EnqueueManyError> {
         let mut chunk = Chunk::default();
         let mut failed = Vec::new();
         let mut taken = 0;
@@ -62,7 +69,8 @@ impl Tasks {
             let index = taken;
             taken += 1;
             let put = JobPut::of(&job);
-            if !put.as_ref().is_ok_and(|put| chunk.accepts(put)) {
+            let has_name = job.options.name.is_some() || chunk.jobs.last().is_some_and(|last| last.options.name.is_some());
+            if (is_lazy && has_name) || !put.as_ref().is_ok_and(|put| chunk.accepts(put)) {
                 failed = chunk.flush(self, index).await;
             }
             match put {

@@ -2,6 +2,7 @@
 
 import { describe } from "../errors";
 import { abortable, soon } from "../time";
+import { isOutsideTransaction } from "./outbox";
 import { errorOf, notSent, type Outgoing, textOf, type Way } from "./outgoing";
 import type { Job } from "./task";
 
@@ -37,6 +38,7 @@ interface Entry {
   readonly index: number;
   readonly job: Job;
   readonly outgoing: Outgoing;
+  readonly goesAlone: boolean;
 }
 
 /** Jobs that can be sent at the same time without changing the order of any key or name. */
@@ -54,6 +56,7 @@ class Chunk {
     const bytes = this.#bytes + outgoing.message.length;
     const isFull = this.entries.length === CHUNK_JOBS || bytes > CHUNK_BYTES;
     if (first && (isFull || first.options.transaction !== outgoing.options.transaction)) return false;
+    if (first && (entry.goesAlone || this.entries[0]?.goesAlone)) return false;
     const { naming, options } = outgoing;
     if (naming && this.#slots.has(naming.slot)) return false;
     // A named job without a time is released at once, so it could overtake the other jobs of its key.
@@ -80,6 +83,7 @@ export class Many {
   #inFlight: Promise<void> | undefined;
   #taken = 0;
   #isStopped = false;
+  #isFromArray = false;
 
   constructor(prepare: (job: Job) => Outgoing, store: (jobs: Outgoing[]) => Promise<unknown>) {
     this.#prepare = prepare;
@@ -87,6 +91,7 @@ export class Many {
   }
 
   async run(jobs: Iterable<Job> | AsyncIterable<Job>, signal: AbortSignal | undefined): Promise<number> {
+    this.#isFromArray = Array.isArray(jobs);
     const [read] = await Promise.allSettled([abortable(this.#read(jobs, signal), signal)]);
     this.#send();
     while (this.#inFlight) await this.#inFlight;
@@ -125,13 +130,21 @@ export class Many {
     const index = this.#taken;
     this.#taken += 1;
     try {
-      const entry = { index, job, outgoing: this.#prepare(job) };
+      const outgoing = this.#prepare(job);
+      const entry = { index, job, outgoing, goesAlone: this.#goesAlone(outgoing) };
       if (!this.#chunk.add(entry)) this.#overflow = entry;
       return !this.#overflow;
     } catch (error) {
       this.#failures.push({ index, job, error, maybeStored: false });
       throw error;
     }
+  }
+
+  #goesAlone({ naming, options }: Outgoing): boolean {
+    // Outside a transaction, the jobs before one that the database refuses must stay stored.
+    if (options.transaction) return isOutsideTransaction(options.transaction);
+    // Any other iterable may cancel or replace a job that it has given.
+    return naming !== undefined && !this.#isFromArray;
   }
 
   async #makeRoom(): Promise<void> {

@@ -47,7 +47,7 @@ export class Outbox {
 }
 
 /** Recognizes a pool of `pg`, and a client that PostgreSQL has reported as idle. Nothing is known about other objects. */
-function isOutsideTransaction(handle: Transaction & { idleCount?: unknown; getTransactionStatus?: unknown }): boolean {
+export function isOutsideTransaction(handle: Transaction & { idleCount?: unknown; getTransactionStatus?: unknown }): boolean {
   if (typeof handle.idleCount === "number") return true;
   return typeof handle.getTransactionStatus === "function" && handle.getTransactionStatus() === "I";
 }

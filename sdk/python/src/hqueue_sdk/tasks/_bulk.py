@@ -101,7 +101,7 @@ class _Bulk:
         self._target = outlet.target
         self._is_blocking = is_blocking
         self._is_listed = is_listed
-        """Any other iterable may commit or roll back between two jobs, so a job in a transaction is written before the next is read."""
+        """Any other iterable may commit, cancel or block between two jobs, so one with a name or a transaction is stored before the next is read."""
         self._taken = 0
         self._filling = _Chunk(0)
         self._caller: Caller | None = None
@@ -162,9 +162,14 @@ class _Bulk:
         request = job._request
         if not isinstance(self._target, Sender):
             return None
+        if request.transaction is None and not request.has_naming:
+            return Entry(request)
+        if not self._is_listed:
+            return None
         if request.transaction is None:
-            return self._target.named_job(request) if request.has_naming else Entry(request)
-        return _outbox.parameters(self._target.name, request) if self._is_listed else None
+            return self._target.named_job(request)
+        # Outside a transaction, the jobs before one that the database refuses must stay stored.
+        return None if _outbox.will_commit(request.transaction) else _outbox.parameters(self._target.name, request)
 
     async def _flush(self) -> None:
         while self._filling.jobs or self._in_flight:

@@ -109,6 +109,15 @@ def _has_committed(used: Any) -> bool:
     return _is_instance(used, "asyncpg", "Pool") or getattr(used, "autocommit", None) is True
 
 
+def will_commit(transaction: object) -> bool:
+    """Whether the driver shows, before a statement, that it would be committed at once."""
+    # A closed connection may refuse the question. The statement then reports that.
+    with contextlib.suppress(Exception):
+        used = getattr(transaction, "connection", transaction) if hasattr(transaction, "fetchone") else transaction
+        return getattr(used, "autocommit", True) is True and _has_committed(used)
+    return False
+
+
 def parameters(queue: str, request: Request) -> Row:
     """Raises for an invalid job, because an error from the database would abort the transaction."""
     request.check()

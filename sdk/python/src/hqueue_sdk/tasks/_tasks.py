@@ -169,6 +169,7 @@ class Tasks:
         """Stores the results of `task.job(...)` in batches, with bounded memory and in each key's order. Returns their number.
 
         It is not atomic. If a job or the iterable fails, it stops, and `EnqueueManyError` says which jobs are stored.
+        Jobs with a name or a transaction are batched only from a list or a tuple.
         """
         return _bulk.enqueue(self._outlet, jobs)
 

@@ -80,10 +80,9 @@ final class BulkEnqueue {
     return settled;
   }
 
-  /** An iterable that is not a collection may commit or roll back between two jobs, so each is written before the next is read. */
   private void take(Job job, boolean isFromCollection) {
     Limits.require(job != null && job.task.tasks == tasks, "a job is null, or its task was defined by another Tasks");
-    if ((job.getTransaction() != null && !isFromCollection) || tasks.isRecording()) {
+    if (goesAlone(job, isFromCollection) || tasks.isRecording()) {
       flush();
       if (failures.isEmpty()) {
         enqueueAlone(job);
@@ -97,6 +96,15 @@ final class BulkEnqueue {
     if (filling.jobs.size() == CHUNK_JOBS || filling.bytes >= CHUNK_BYTES) {
       sendChunk();
     }
+  }
+
+  private static boolean goesAlone(Job job, boolean isFromCollection) {
+    if (!isFromCollection) {
+      // The iterable may commit, cancel or block before it gives the next job.
+      return job.getName() != null || job.getTransaction() != null;
+    }
+    // Outside a transaction, the jobs before one that the database refuses must stay stored.
+    return job.getTransaction() != null && SqlOutbox.isAutoCommitting(job.getTransaction());
   }
 
   private void enqueueAlone(Job job) {

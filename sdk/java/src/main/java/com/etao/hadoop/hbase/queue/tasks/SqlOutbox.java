@@ -66,11 +66,11 @@ final class SqlOutbox {
     return String.format(PUT_MANY, rows);
   }
 
-  private static boolean isAutoCommitting(Connection connection) {
+  static boolean isAutoCommitting(Connection connection) {
     try {
       return connection.getAutoCommit();
     } catch (SQLException | RuntimeException unknown) {
-      // A wrapper or a mock may not support the question, and the job has been written already.
+      // A wrapper or a mock may not support the question.
       return false;
     }
   }

@@ -59,7 +59,7 @@ public final class Tasks implements Closeable {
   /**
    * Enqueues jobs from {@link Task#job} in batches, and returns their number once all are durable. It reads the iterable on this thread, holds
    * at most about 2,000 jobs, and keeps each key's order. It is not atomic. For a stream, pass {@code stream::iterator}.
-   * The jobs of a transaction share a statement only if they come from a {@code Collection}.
+   * Jobs with a name or a transaction are batched only if they come from a {@code Collection}.
    *
    * @throws EnqueueManyException if a job or the iterable fails. It says which jobs are stored.
    */
