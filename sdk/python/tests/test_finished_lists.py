@@ -119,6 +119,18 @@ def test_the_failure_of_a_batch_is_remembered_only_with_its_index(error, count):
     assert len(recent.current(0)) == count
 
 
+def test_only_the_leading_successes_of_a_push_are_reported_as_succeeded():
+    push = push_of("abc")
+    for each, has_succeeded in zip(push.messages, [True, False, True], strict=True):
+        push.job._note_consumed(each.id, has_succeeded)
+    push.consumed = 3
+    recent = Recent()
+    push.remember_result(recent, 0)
+    expected = [_finished.succeeded(0, 0, EPOCH, push.messages[:1]), _finished.consumed(0, 0, EPOCH, push.messages[1:])]
+    assert recent.current(0) == expected
+    assert set(_finished.encode(expected)) == {_finished.encode([each])[0] for each in expected}
+
+
 def test_a_partial_result_frees_its_keys():
     ledger = Ledger()
     running = push_of("ab")

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from . import _encode, _fields
-from ._encode import I16, I32, I64, STOP
+from ._encode import BOOL, I16, I32, I64, STOP
 from ._message import Message
 
 MAX_BYTES = 768 << 10
@@ -27,10 +27,11 @@ _MAX_WEIGHT = 100_000
 _FAILURE_WEIGHT = 25
 """With its reason, a failure takes as many bytes as this many runs."""
 _MAX_REASON_BYTES = 256
+_SUCCEEDED = _encode.number(_fields.FINISHED_JOBS_SUCCEEDED, BOOL, True)
 _pack_run = struct.Struct(">qhH").pack
 
 Result = tuple[float, int, int, int, bytes, bytes]
-"""The time, weight, partition, epoch, runs of ids, and encoded fields of a failure. The garbage collector skips only plain tuples."""
+"""The time, weight, partition, epoch, runs of ids, and further encoded fields. The garbage collector skips only plain tuples."""
 _TIME: Final = 0
 _WEIGHT: Final = 1
 _PARTITION: Final = 2
@@ -38,6 +39,10 @@ _PARTITION: Final = 2
 
 def consumed(now: float, partition: int, epoch: int, messages: Sequence[Message]) -> Result:
     return now, len(messages), partition, epoch, _runs(messages), b""
+
+
+def succeeded(now: float, partition: int, epoch: int, messages: Sequence[Message]) -> Result:
+    return now, len(messages), partition, epoch, _runs(messages), _SUCCEEDED
 
 
 def failed(now: float, partition: int, epoch: int, message: Message, failure: int, reason: str) -> Result:
@@ -68,12 +73,12 @@ def _runs(messages: Sequence[Message]) -> bytes:
     return b"".join(runs)
 
 
-def _entry(partition: int, epoch: int, runs: bytes, failure: bytes) -> bytes:
+def _entry(partition: int, epoch: int, runs: bytes, fields: bytes) -> bytes:
     return (
         _encode.number(_fields.FINISHED_JOBS_PARTITION_ID, I16, partition)
         + _encode.number(_fields.FINISHED_JOBS_EPOCH, I64, epoch)
         + _encode.string(_fields.FINISHED_JOBS_RUNS, runs)
-        + failure
+        + fields
         + STOP
     )
 
@@ -84,18 +89,18 @@ _EMPTY_ENTRY_BYTES = len(_entry(0, 0, b"", b""))
 def encode(results: Sequence[Result], room: int = MAX_BYTES) -> list[bytes]:
     """Returns TFinishedJobs for the last of the results that fit in `room` bytes."""
     failures: deque[bytes] = deque()
-    successes: dict[tuple[int, int], list[bytes]] = {}
-    for _, _, partition, epoch, runs, failure in reversed(results):
-        room -= len(runs) + len(failure)
-        if failure or (partition, epoch) not in successes:
-            room -= _EMPTY_ENTRY_BYTES
+    successes: dict[tuple[int, int, bytes], list[bytes]] = {}
+    for _, _, partition, epoch, runs, fields in reversed(results):
+        room -= len(runs)
+        if (partition, epoch, fields) not in successes:
+            room -= _EMPTY_ENTRY_BYTES + len(fields)
         if room < 0:
             break
-        if failure:
-            failures.appendleft(_entry(partition, epoch, runs, failure))
+        if fields in (b"", _SUCCEEDED):
+            successes.setdefault((partition, epoch, fields), []).append(runs)
         else:
-            successes.setdefault((partition, epoch), []).append(runs)
-    merged = [_entry(partition, epoch, b"".join(reversed(parts)), b"") for (partition, epoch), parts in successes.items()]
+            failures.appendleft(_entry(partition, epoch, runs, fields))
+    merged = [_entry(partition, epoch, b"".join(reversed(parts)), fields) for (partition, epoch, fields), parts in successes.items()]
     return [*failures, *merged]
 
 

@@ -2,6 +2,8 @@
 
 import contextvars
 
+from ._message import MessageId
+
 
 class Job:
     """The state of a listener's call, from `current_job`. The SDK updates it while the listener runs, and any thread can read it."""
@@ -14,6 +16,18 @@ class Job:
     """None unless the broker applies the policies of this worker's tasks."""
     _is_marked_as_repeat = False
     """The broker has set `mayHaveRun`. Unlike `Message.may_have_run`, this is false if the broker does not know that field."""
+    _succeeded_to: MessageId | None = None
+    """The last of the successes with which the push has begun. Only Celery confirms these, since it also consumes other tasks."""
+    _can_confirm = True
+    """False once a message of the push was consumed without a success."""
+
+    def _note_consumed(self, message_id: MessageId, has_succeeded: bool) -> None:
+        self._can_confirm &= has_succeeded
+        if self._can_confirm:
+            self._succeeded_to = message_id
+
+    def _has_confirmed(self, message_id: MessageId) -> bool:
+        return self._succeeded_to is not None and message_id <= self._succeeded_to
 
 
 running: contextvars.ContextVar[Job | None] = contextvars.ContextVar("job", default=None)

@@ -22,6 +22,7 @@ from ._fields import (
     PUSH_RESULT_PUSH_ID,
     PUSH_RESULT_REASON,
     PUSH_RESULT_RETRY_AFTER_MS,
+    PUSH_RESULT_SUCCEEDED_TO,
     PUSH_RESULT_TRACE,
 )
 from ._lease import UNLIMITED
@@ -50,6 +51,10 @@ class AcknowledgedFailure(Exception):
     def __init__(self, reason: str, trace: str | None = None) -> None:
         super().__init__(reason)
         self.trace = _trace.shortened(trace) if trace else None
+
+
+class GiveBack(Exception):
+    """Returns a worker's message and the rest of its push to the broker, as not started."""
 
 
 class Push:
@@ -160,19 +165,26 @@ class Push:
     def _report_up_to(self, index: int, recent: _finished.Recent) -> bytes:
         messages = self.messages[self.reported : index]
         if messages and self.epoch:
-            recent.add(_finished.consumed(time.monotonic(), self.partition, self.epoch, messages))
+            self._remember_consumed(messages, recent, time.monotonic())
         self.reported = index
         # The broker may now push the keys of those messages again, which must not count as a conflict.
         self._keys = set()
         head = _pack_result_head(I64, PUSH_RESULT_PUSH_ID, self.id, I32, PUSH_RESULT_CONSUMED, len(messages))
-        return head + _encode.number(PUSH_RESULT_KEPT, I32, self.end - index) + STOP
+        kept = _encode.number(PUSH_RESULT_KEPT, I32, self.end - index)
+        return head + kept + _encode.message_id(PUSH_RESULT_SUCCEEDED_TO, self.job._succeeded_to) + STOP
+
+    def _remember_consumed(self, messages: Sequence[Message], results: _finished.Recent | _finished.Unconfirmed, now: float) -> None:
+        if self.job._succeeded_to is not None and (confirmed := [each for each in messages if self.job._has_confirmed(each.id)]):
+            results.add(_finished.succeeded(now, self.partition, self.epoch, confirmed))
+            messages = messages[len(confirmed) :]
+        if messages:
+            results.add(_finished.consumed(now, self.partition, self.epoch, messages))
 
     def remember_result(self, results: _finished.Recent | _finished.Unconfirmed, now: float) -> None:
         """Adds what `result` says. A batch's failure without an index is left out, because its first message may be innocent."""
         if not self.epoch or self.job.is_abandoned:
             return
-        if self.consumed > self.reported:
-            results.add(_finished.consumed(now, self.partition, self.epoch, self.messages[self.reported : self.consumed]))
+        self._remember_consumed(self.messages[self.reported : self.consumed], results, now)
         if self._failure != _BUSY and self._is_failure_located and not self._is_failure_acknowledged and self.consumed < self.end:
             results.add(_finished.failed(now, self.partition, self.epoch, self.messages[self.consumed], self._failure, self._reason))
 
@@ -250,6 +262,9 @@ class Push:
         if isinstance(error, AcknowledgedFailure):
             self._acknowledge_failure(error)
             return
+        if isinstance(error, GiveBack):
+            self.is_given_back = True
+            return
         raised = error
         remaining = len(self.messages) - self.consumed
         is_located = not self._is_batch or remaining == 1
@@ -293,6 +308,8 @@ class Push:
         """The encoded TPushResult."""
         consumed = self.consumed
         fields = _pack_result_head(I64, PUSH_RESULT_PUSH_ID, self.id, I32, PUSH_RESULT_CONSUMED, consumed - self.reported)
+        if self.job._succeeded_to is not None:
+            fields += _encode.message_id(PUSH_RESULT_SUCCEEDED_TO, self.job._succeeded_to)
         if self.is_given_back or self._is_failure_acknowledged:
             fields += _encode.number(PUSH_RESULT_KEPT, I32, 0)
         if self._is_failure_acknowledged or (consumed < self.end and not self.is_given_back):
@@ -327,6 +344,7 @@ class Push:
 class _Remembered(NamedTuple):
     epoch: int
     until: float
+    has_succeeded: bool
 
 
 class _Index:
@@ -406,6 +424,7 @@ class Ledger:
             if found is None or found.until <= now or found.epoch != push.epoch:
                 self._consumed[push.partition] = {each: entry for each, entry in remembered.items() if each < first and entry.until > now}
                 return
+            push.job._note_consumed(first, found.has_succeeded)
             push.consumed += 1
 
     def finish(self, push: Push) -> None:
@@ -420,5 +439,6 @@ class Ledger:
             now = time.monotonic()
             kept = {each: entry for each, entry in self._consumed[push.partition].items() if entry.until > now}
             count = min(push.consumed - push.reported, _MAX_REMEMBERED - len(kept))
-            added = _Remembered(push.epoch, now + _REMEMBER_SECONDS)
-            self._consumed[push.partition] = kept | {message.id: added for message in push.held()[:count]}
+            until = now + _REMEMBER_SECONDS
+            added = {each.id: _Remembered(push.epoch, until, push.job._has_confirmed(each.id)) for each in push.held()[:count]}
+            self._consumed[push.partition] = kept | added

@@ -50,6 +50,10 @@ def create(settings):
         if how == "retry" and not self.request.retries:
             raise self.retry(exc=OSError("offline"), countdown=0)
 
+    @app.task(name="early", acks_late=False, shared=False, lazy=False)
+    def early():
+        pass
+
     @task
     def nap(self, name):
         self.backend.client.rpush("begun", name)

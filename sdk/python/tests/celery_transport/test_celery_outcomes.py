@@ -8,6 +8,7 @@ from helpers import fill, rows, wait, wait_until_consumed
 import hqueue_sdk
 from hqueue_sdk._push import AcknowledgedFailure
 
+SUCCEEDED = ("succeeded", None, None)
 ACKNOWLEDGED = ("unknown", "acknowledged", None)
 RAISED = ("dead", "no_letter", "KeyError: 'vat'")
 
@@ -29,7 +30,7 @@ def test_failures_are_shown_without_a_retry_or_a_dead_letter(shop, pool):
     for how in ["raise", "raise", "return", "ignore"] * 10 + ["retry"]:
         shop.app.tasks["end"].delay(how)
     retried = ("dead", "no_letter", "OSError: offline (Celery has sent a retry)")
-    expected = [RAISED, RAISED, ACKNOWLEDGED, ACKNOWLEDGED] * 10 + [retried, ACKNOWLEDGED]
+    expected = [RAISED, RAISED, SUCCEEDED, ACKNOWLEDGED] * 10 + [retried, SUCCEEDED]
     worker = shop.worker(pool)
     wait(lambda: [(each["finished"], each["failed"]) for each in shop.subscription()["tasks"] if each["topic"] == "end"] == [(21, 21)])
     assert states(shop) == expected
@@ -76,3 +77,28 @@ def test_an_early_acknowledgement_is_not_a_success(shop):
     shop.app.tasks["end"].delay("raise")
     shop.worker().expect("KeyError")
     assert states(shop) == [ACKNOWLEDGED]
+
+
+def test_early_late_and_expired_tasks_of_one_backlog_are_told_apart(shop):
+    """Without results, the tasks are quick enough to share pushes."""
+    shop.settings.update(broker_transport_options={"partitions": 1}, task_ignore_result=True)
+    for _ in range(40):
+        shop.app.tasks["end"].delay("return")
+        shop.app.tasks["early"].delay()
+        shop.app.tasks["end"].delay("return")
+        shop.app.tasks["end"].apply_async(["return"], expires=0.001)
+    worker = shop.worker(concurrency=1)
+    assert states(shop) == [SUCCEEDED, ACKNOWLEDGED] * 80
+    assert worker.output.count("] received") == 160
+
+
+def test_a_task_that_returns_while_its_broker_is_down_has_succeeded(shop):
+    result = shop.step.delay("held", True)
+    shop.worker()
+    shop.begun(1)
+    shop.broker.process.kill()
+    shop.broker.process.wait()
+    shop.release()
+    wait(result.ready)
+    shop.broker.start()
+    assert states(shop) == [SUCCEEDED]

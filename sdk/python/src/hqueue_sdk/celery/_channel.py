@@ -158,9 +158,10 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         self.settle(delivery_tag, error)
 
     def settle(self, tag: str, failure: Exception | None) -> None:
+        has_succeeded = tag in self.unsettled.successes
         self.unsettled.remove(tag)
         for consumer in self._unfinished:
-            consumer.settle(tag, failure)
+            consumer.settle(tag, failure, has_succeeded)
 
     def basic_cancel(self, consumer_tag: str) -> None:
         if consumer := self._by_tag.pop(consumer_tag, None):

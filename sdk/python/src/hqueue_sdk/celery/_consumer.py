@@ -21,6 +21,7 @@ from .._health import State
 from .._job import current_job
 from .._message import Message
 from .._policy import Policy
+from .._push import GiveBack
 from .._registration import MAX_CONNECTIONS
 from .._scheduler import Scheduler
 from .._threads import Waiter
@@ -41,6 +42,7 @@ class _Held:
         self.message = message
         self.revoked_id = revoked_id
         self.job = current_job()
+        self.has_succeeded = False
         self._waiter = Waiter()
         self._failure: Exception | None = None
 
@@ -55,6 +57,7 @@ class _Held:
         self._waiter.wait()
         if self._failure is not None:
             raise self._failure
+        self.job._note_consumed(self.message.id, self.has_succeeded)
 
 
 def _give_back(tasks: dict[str, _Held]) -> None:
@@ -100,8 +103,9 @@ class Consumer:
         _open(subscriber)
         _runtime.call_soon(lambda: _runtime.spawn(self._watch(subscriber)))
 
-    def settle(self, tag: str, failure: Exception | None) -> None:
+    def settle(self, tag: str, failure: Exception | None, has_succeeded: bool) -> None:
         if held := self._delivered.pop(tag, None):
+            held.has_succeeded = has_succeeded
             held.settle(failure)
 
     def cancel(self) -> None:
@@ -126,6 +130,10 @@ class Consumer:
             self._inbox.fail(error)
 
     def _listen(self, message: Message) -> None:
+        task = (self._tasks or {}).get(message.topic)
+        if task is not None and task.acks_late and not current_job()._can_confirm:
+            # A result can confirm only the first jobs of a push, so this one has to begin another.
+            raise GiveBack
         tag = str(uuid.uuid4())
         held = _Held(message, self._revoked_id(message))
         self._queued[tag] = held

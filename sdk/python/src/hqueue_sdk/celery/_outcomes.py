@@ -1,4 +1,4 @@
-"""Learns why a task has failed. Celery acknowledges it like a success, and sends `task_failure` only in the process that ran it."""
+"""Learns how a task has ended. Celery acknowledges a failure like a success, and sends its signals only in the process that ran the task."""
 
 import contextlib
 import weakref
@@ -11,22 +11,30 @@ from celery.exceptions import Ignore, Reject, Retry, Terminated
 from .._push import AcknowledgedFailure
 
 
-def watch(request: Any, note: Callable[[AcknowledgedFailure], None]) -> None:
-    """Calls `note` before Celery settles a failed request. This wraps the instance's methods, because a task can have its own class for it."""
+def watch(request: Any, note_success: Callable[[], None], note_failure: Callable[[AcknowledgedFailure], None]) -> None:
+    """Notes the outcome before Celery settles a request. This wraps the instance's methods, because a task can have its own class for it."""
     # A cycle would keep the task's arguments in memory until the next garbage collection.
     weak = weakref.ref(request)
     request_class = type(request)
 
+    def on_success(result: Any, *args: object, **kwargs: object) -> object:
+        # The pool also calls this for a task that has raised.
+        has_raised = result[0]
+        if not has_raised:
+            note_success()
+        return request_class.on_success(weak(), result, *args, **kwargs)
+
     def on_failure(exc_info: Any, *args: object, **kwargs: object) -> object:
         if reason := _reason(exc_info.exception):
-            note(AcknowledgedFailure(reason, exc_info.traceback))
+            note_failure(AcknowledgedFailure(reason, exc_info.traceback))
         return request_class.on_failure(weak(), exc_info, *args, **kwargs)
 
     def on_timeout(soft: bool, timeout: float) -> object:
         if not soft:
-            note(AcknowledgedFailure(f"TimeLimitExceeded: the task ran for more than {timeout} s"))
+            note_failure(AcknowledgedFailure(f"TimeLimitExceeded: the task ran for more than {timeout} s"))
         return request_class.on_timeout(weak(), soft, timeout)
 
+    request.on_success = on_success
     request.on_failure = on_failure
     request.on_timeout = on_timeout
 

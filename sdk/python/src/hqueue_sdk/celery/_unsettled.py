@@ -1,4 +1,4 @@
-"""The tasks that Celery has received but not settled, with their failures.
+"""The tasks that Celery has received but not settled, with their outcomes.
 
 Those that have ended are requeued, as when the result backend fails during a rejection.
 There is no visibility timeout, so such a task would keep its slot and block its key until the worker stops.
@@ -20,16 +20,22 @@ class Unsettled:
         self._requests: dict[str, Any] = {}
         """Celery's requests by delivery tag."""
         self.failures: dict[str, AcknowledgedFailure] = {}
+        self.successes: set[str] = set()
         self._ended: set[str] = set()
 
     def add(self, tag: str, request: Any) -> None:
         self._requests[tag] = request
         if request.task.acks_late:
-            _outcomes.watch(request, functools.partial(self._note_failure, tag))
+            _outcomes.watch(request, functools.partial(self._note_success, tag), functools.partial(self._note_failure, tag))
 
     def remove(self, tag: str) -> None:
         self._requests.pop(tag, None)
         self.failures.pop(tag, None)
+        self.successes.discard(tag)
+
+    def _note_success(self, tag: str) -> None:
+        if tag in self._requests:
+            self.successes.add(tag)
 
     def _note_failure(self, tag: str, failure: AcknowledgedFailure) -> None:
         if tag in self._requests:
