@@ -253,8 +253,8 @@ impl Queue {
     /// The number of messages that a subscriber has yet to consume. [`Admin::list_subscribers`](crate::Admin::list_subscribers) has
     /// the details, including whether the number is exact.
     ///
-    /// The number never leaves out a partition. If one is offline or still opening, this waits for up to 10 seconds, and then fails with
-    /// [`ErrorCode::Offline`].
+    /// If a partition is offline or still opening, this waits for up to 10 seconds, and then returns the number for the other partitions.
+    /// If that is 0, which would look like a finished backlog, it fails with [`ErrorCode::Offline`] instead.
     pub async fn lag(&self, subscriber: &str) -> Result<u64, Error> {
         let name = self.name();
         let deadline = tokio::time::Instant::now() + LAG_TIMEOUT;
@@ -263,10 +263,11 @@ impl Queue {
             let messages = u64::try_from(status.lag_messages.unwrap_or_default()).unwrap_or_default();
             // A broker before 0.1.5 says only that the number is inexact. An inexact zero cannot be an upper bound.
             let is_partial = status.lag_partial.unwrap_or(messages == 0 && status.lag_exact == Some(false));
-            if !is_partial {
+            let is_late = tokio::time::Instant::now() >= deadline;
+            if !is_partial || (is_late && messages > 0) {
                 return Ok(messages);
             }
-            if tokio::time::Instant::now() >= deadline {
+            if is_late {
                 let message = format!(
                     "the lag of subscriber {subscriber:?} is unknown, because a partition of queue {name} is offline or unreadable"
                 );

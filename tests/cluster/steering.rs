@@ -86,11 +86,13 @@ fn a_lag_that_leaves_out_a_partition_is_not_exact() {
     assert_eq!(http.get("subscribers")["totals"]["lag_partial"], true);
     assert_eq!(http.get("queues/q/lag")["partitions"][usize::try_from(there).unwrap()]["lag_exact"], false);
 
-    broker.run(&["pause", "q", "s"]).text();
-    put_everywhere(broker, "b");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let queue = runtime.block_on(async { HQueue::connect(&broker.url()).await?.queue("q") }).unwrap();
     assert_eq!(runtime.block_on(queue.lag("s")).unwrap_err().code(), Some(ErrorCode::Offline));
+
+    broker.run(&["pause", "q", "s"]).text();
+    put_everywhere(broker, "b");
+    assert_eq!(runtime.block_on(queue.lag("s")), Ok(3), "the other partitions still count");
 
     broker.run(&["seek", "q", "s", "earliest"]).text();
     assert_eq!(runtime.block_on(queue.lag("s")), Ok(8));
