@@ -142,26 +142,27 @@ tests:
           - exp_labels: {queue: q, subscriber: tasks, topic: mail, cause: task_paused, severity: warning}
             exp_annotations:
               summary: Messages are held back (task_paused) in queue q for subscriber tasks, topic mail
-  # The workers of one subscriber are gone, and the only task of another fails. Neither alert is followed by those of its effects.
+  # The workers of one subscriber are gone, and the only task of another fails. Of their effects, only the total outage raises an alert.
   - interval: 1m
     input_series:
-      - series: hqueue_problem{instance="b",kind="waiting",severity="warning",queue="q",subscriber="tasks"}
+      - series: hqueue_problem{instance="b",job="hqueue",kind="waiting",severity="warning",queue="q",subscriber="tasks"}
         values: 1x40
-      - series: hqueue_problem{instance="b",kind="behind",severity="notice",queue="q",subscriber="tasks"}
+      - series: hqueue_problem{instance="b",job="hqueue",kind="behind",severity="notice",queue="q",subscriber="tasks"}
         values: _x15 1x25
-      - series: hqueue_problem{instance="b",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
+      - series: hqueue_problem{instance="b",job="hqueue",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
         values: 1x40
-      - series: hqueue_problem{instance="b",kind="keys_failing",severity="warning",queue="q",subscriber="s"}
+      - series: hqueue_problem{instance="b",job="hqueue",kind="keys_failing",severity="warning",queue="q",subscriber="s"}
         values: 1x40
-      - series: hqueue_problem{instance="b",kind="failing",severity="critical",queue="q",subscriber="s"}
+      - series: hqueue_problem{instance="b",job="hqueue",kind="failing",severity="critical",queue="q",subscriber="s"}
         values: _x10 1x30
-      - series: hqueue_problem{instance="b",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+      - series: hqueue_problem{instance="b",job="hqueue",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
         values: _x10 1x30
-      - series: hqueue_problem{instance="b",kind="task_expired",severity="warning",queue="q",subscriber="s"}
+      - series: hqueue_problem{instance="b",job="hqueue",kind="task_expired",severity="warning",queue="q",subscriber="s"}
         values: _x10 1x30
     promql_expr_test:
-      - expr: count by (alertname) (last_over_time(ALERTS{alertstate="firing"}[40m]))
+      - expr: count by (alertname) (last_over_time(ALERTS{alertstate="firing",job="hqueue"}[40m]))
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="HQueueJobsNotRunning"}', value: 1}
           - {labels: '{alertname="HQueueTaskFailing"}', value: 1}
+          - {labels: '{alertname="HQueueSubscriptionStuck"}', value: 1}

@@ -112,7 +112,7 @@ groups:
     interval: 15s
     rules:
       - alert: HQueueTaskFailing
-        expr: max by (queue, subscriber, topic) (hqueue_problem{kind="task_failing", severity!="notice"})
+        expr: max by (job, queue, subscriber, topic) (hqueue_problem{kind="task_failing", severity!="notice"})
         for: 90s
         keep_firing_for: 3m
         labels: {severity: warning}
@@ -120,19 +120,18 @@ groups:
           summary: Task {{ $labels.topic }} of queue {{ $labels.queue }} keeps failing
       - alert: HQueueJobsNotRunning
         expr: >-
-          max by (kind, queue, subscriber, topic) (
+          max by (job, kind, queue, subscriber, topic) (
             hqueue_problem{kind=~"no_subscriber|task_unknown|task_hung|workers_full"} or hqueue_problem{kind="waiting", subscriber="tasks"})
         for: 2m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Jobs of queue {{ $labels.queue }}{{ with $labels.topic }} for task {{ . }}{{ end }} do not run ({{ $labels.kind }})
+      # `failing` means that nothing succeeds any more, so this also follows the warning about a task.
       - alert: HQueueSubscriptionStuck
         expr: >-
-          max by (queue, subscriber, state) (label_replace(
-            hqueue_problem{kind=~"broken|blocked", severity!="notice"}
-            or (hqueue_problem{kind="failing", severity!="notice"} unless on (queue, subscriber) ALERTS{alertname="HQueueTaskFailing"}),
-            "state", "$1", "kind", "(.*)"))
+          max by (job, queue, subscriber, state) (label_replace(
+            hqueue_problem{kind=~"broken|blocked|failing", severity!="notice"}, "state", "$1", "kind", "(.*)"))
         for: 2m
         keep_firing_for: 3m
         labels: {severity: critical}
@@ -140,7 +139,7 @@ groups:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is {{ $labels.state }}
       - alert: HQueueMessagesHeldBack
         expr: >-
-          max by (cause, queue, subscriber, topic) (label_replace(
+          max by (job, cause, queue, subscriber, topic) (label_replace(
             ((hqueue_problem{kind=~"waiting|retrying", severity!="notice"}
                 or on (queue, subscriber) hqueue_problem{kind="keys_failing", severity!="notice"})
               unless on (queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck)"})
@@ -157,7 +156,7 @@ groups:
             {{- with $labels.subscriber }} for subscriber {{ . }}{{ end }}{{ with $labels.topic }}, topic {{ . }}{{ end }}
       - alert: HQueueSubscriberLagging
         expr: >-
-          max by (queue, subscriber) (hqueue_problem{kind="behind"})
+          max by (job, queue, subscriber) (hqueue_problem{kind="behind"})
           unless on (queue, subscriber) hqueue_subscriber_notifies
           unless on (queue, subscriber) ALERTS{alertstate="firing", cause!="task_paused",
             alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck|MessagesHeldBack)"}
@@ -169,7 +168,7 @@ groups:
       # One burst of skipped jobs, as after an outage, is a problem for at most 5 minutes. `task_expired` outlasts its cause by an hour.
       - alert: HQueueJobsExpiring
         expr: >-
-          max by (queue, subscriber) (
+          max by (job, queue, subscriber) (
             (hqueue_problem{kind="task_skipping"} unless on (queue, subscriber, topic) ALERTS{alertname="HQueueTaskFailing"})
             or (hqueue_problem{kind="task_expired"}
               unless on (queue, subscriber) last_over_time(ALERTS{alertname="HQueueTaskFailing", alertstate="firing"}[1h])))
@@ -180,21 +179,21 @@ groups:
         annotations:
           summary: Jobs of queue {{ $labels.queue }} are skipped, because they are past their task's expiry
       - alert: HQueueEndpointsFailing
-        expr: max(hqueue_problem{kind="endpoints_failing"})
+        expr: max by (job) (hqueue_problem{kind="endpoints_failing"})
         for: 2m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Over a fifth of the subscribers with --notify are failing
       - alert: HQueueMessagesExpiredUnread
-        expr: max by (queue, subscriber) (hqueue_problem{kind="expired", severity!="notice"})
+        expr: max by (job, queue, subscriber) (hqueue_problem{kind="expired", severity!="notice"})
         keep_firing_for: 3m
         labels: {severity: critical}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} lost messages to expiry
       - alert: HQueueMessagesDeadLettered
         expr: >-
-          max by (queue, subscriber) (hqueue_problem{kind="dead_letters", severity!="notice"})
+          max by (job, queue, subscriber) (hqueue_problem{kind="dead_letters", severity!="notice"})
           unless on (queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}
         for: 1m
         keep_firing_for: 3m
@@ -202,13 +201,13 @@ groups:
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters
       - alert: HQueueDeadLettersExpiring
-        expr: max by (queue, subscriber) (hqueue_problem{kind="letters_expiring"})
+        expr: max by (job, queue, subscriber) (hqueue_problem{kind="letters_expiring"})
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters that expire within an hour
       - alert: HQueueQueueNearlyFull
-        expr: max by (queue) (hqueue_problem{kind="nearly_full"})
+        expr: max by (job, queue) (hqueue_problem{kind="nearly_full"})
         for: 1m
         keep_firing_for: 3m
         labels: {severity: warning}
