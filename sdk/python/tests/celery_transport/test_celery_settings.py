@@ -111,6 +111,19 @@ def test_tls_and_the_documented_grants(shop, pool, tmp_path):
         assert result.get(TIMEOUT) == "a++"
 
 
+def test_the_connection_check_notices_missing_credentials(shop, tmp_path):
+    security = str(tmp_path / "security")
+    shop.broker.run("auth", "init", security, "--host", "127.0.0.1")
+    (tmp_path / "web").write_text(shop.broker.run("auth", "add", security, "web", "--grant", "produce:celery"))
+    tls = "?tls_ca=security/ca.pem"
+    with Broker("standalone", "--security", security) as broker:
+        for query, code, text in (("", 1, "TLS"), (tls, 1, "token"), (f"{tls}&token_file=web", 0, "connected to")):
+            check = shop.start("celery", "-b", broker.url + query, "hqueue")
+            assert check.process.wait(TIMEOUT) == code
+            assert text in check.output
+            assert "Traceback" not in check.output
+
+
 @pytest.mark.parametrize(
     ("settings", "options", "error"),
     [

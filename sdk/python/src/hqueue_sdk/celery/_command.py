@@ -4,6 +4,9 @@ import click
 from celery.exceptions import ImproperlyConfigured
 from kombu.exceptions import OperationalError
 
+from .. import _decode
+from .._errors import Error
+from .._runtime import block_on
 from ._install import SCHEME
 
 
@@ -13,7 +16,9 @@ def _check(**_: object) -> None:
             raise click.ClickException(f"the broker URL is {connection.as_uri()}, which does not start with {SCHEME}://")
         try:
             connection.ensure_connection(max_retries=0)
-        except (ImproperlyConfigured, OperationalError, ValueError) as error:
+            # Connecting may send nothing, so only a call shows that a broker answers and accepts this client.
+            block_on(connection.transport.cluster.client._brokers.call("ping", _decode.VOID))
+        except (Error, ImproperlyConfigured, OperationalError, ValueError) as error:
             raise click.ClickException(str(error)) from error
         click.echo(f"connected to {connection.as_uri()}")
 
