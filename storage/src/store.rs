@@ -113,7 +113,7 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         })
     }
 
-    /// Whether tags may form [chains](Tag::in_chain). Those are not stored, so a crash must only lose the last appends of a partition.
+    /// Whether tags may form [chains](Tag::in_chain). A crash must then keep no put without the earlier ones of its chain.
     fn has_chains(&self) -> bool {
         false
     }

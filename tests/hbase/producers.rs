@@ -1,5 +1,6 @@
 //! Tagged puts across failovers and partial writes.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use hqueue_storage::clock::SystemClock;
 use hqueue_storage::conformance::{Queue, batch};
 use hqueue_storage::dedup::{Skipped, Tag, TaggedAppend};
 use hqueue_tests::cluster::SHORT;
+use hqueue_tests::delayed_bulk::check_idempotent;
 use hqueue_tests::hbase::HBase;
 use hqueue_tests::streaming::{self, StreamingPut};
 use hqueue_tests::{Broker, Cluster, scaled};
@@ -63,12 +65,38 @@ fn the_next_owner_knows_every_key() {
     });
 }
 
-/// On one thread, so that all puts are in flight together.
+#[test]
+fn a_chain_of_idempotent_puts_keeps_its_order_through_either_broker() {
+    let cluster = Cluster::in_hbase(2, SHORT, HBase::shared().gateway());
+    cluster.brokers[0].create("q", 2);
+    cluster.wait_until_even("q", 2, &[0, 1]);
+    check_idempotent(&cluster.brokers[0], "a");
+    check_idempotent(&cluster.brokers[1], "b");
+}
+
 #[tokio::test]
 async fn a_partly_written_batch_is_rolled_back_with_its_successors() {
+    let tags = [Tag::producer(1, 1, false), Tag::producer(1, 2, true), Tag::key(7, 0, 600_000), Tag::producer(1, 3, true)];
+    check_rollback(tags, tags).await;
+}
+
+#[tokio::test]
+async fn a_chain_is_rolled_back_from_its_partly_written_put_on() {
+    let keys = [1, 2, 3, 4].map(|key| Tag::key(key, 0, 600_000));
+    let linked = [
+        keys[0].in_chain(NonZeroU32::MIN, None),
+        keys[1].in_chain(NonZeroU32::MIN, Some(&keys[0])),
+        keys[2].in_chain(NonZeroU32::MAX, None),
+        keys[3].in_chain(NonZeroU32::MIN, Some(&keys[1])),
+    ];
+    check_rollback(linked, keys).await;
+}
+
+/// The second put loses a row, so the next owner must also delete the fourth. On one thread, all puts are in flight together.
+async fn check_rollback(tags: [Tag; 4], repeats: [Tag; 4]) {
     let options = options();
     let (store, first) = queue(options.clone(), 1).await;
-    let tags = [Tag::producer(1, 1, false), Tag::producer(1, 2, true), Tag::key(7, 0, 600_000), Tag::producer(1, 3, true)];
+    assert!(first.store.has_chains());
     let written = join_all(tags.map(|tag| put(&first, tag))).await;
     let lost = row_key(0, written[1].clone().unwrap().unwrap().iter().nth(1).unwrap()).to_vec();
     std::mem::forget(store);
@@ -78,7 +106,7 @@ async fn a_partly_written_batch_is_rolled_back_with_its_successors() {
     let store = open(options, Arc::new(SystemClock::default())).await.unwrap();
     let next = Queue::open(&store, first.spec.clone()).await.unwrap();
     assert_eq!(next.all(0).await.messages.len(), 6);
-    let retried: Vec<_> = join_all(tags.map(|tag| put(&next, tag))).await.into_iter().map(Result::unwrap).collect();
+    let retried: Vec<_> = join_all(repeats.map(|tag| put(&next, tag))).await.into_iter().map(Result::unwrap).collect();
     assert!(matches!(retried[..], [Err(Skipped::Duplicate(_)), Ok(_), Err(Skipped::Duplicate(_)), Ok(_)]), "{retried:?}");
     assert_eq!(next.all(0).await.messages.len(), 12);
 }

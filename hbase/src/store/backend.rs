@@ -60,6 +60,10 @@ impl Backend for HBaseBackend {
         take_over_all(self.intents(partitions), range, claim).await
     }
 
+    fn has_chains(&self) -> bool {
+        true
+    }
+
     async fn write(&self, partitions: &Partitions<Owner>, chunks: &[Chunk], deadline: Instant) -> Result<(), StoreError> {
         let which = chunks.iter().map(|chunk| chunk.of.partition).collect();
         timeout_at(deadline, self.prepare(partitions, &which)).await.unwrap_or_else(|_| {

@@ -1,14 +1,16 @@
 //! Intents: how a tagged append becomes atomic, although HBase writes a batch row by row and may apply a write late.
 //!
 //! No row of a tagged append is sent before its intent, and all earlier intents of the partition, are stored. A new owner therefore
-//! knows every row that can still arrive. An append whose rows are all there counts as stored. Any other is deleted, along with its
-//! producer's later batches, and the tombstones also hide rows that arrive late. Either decision is first stored as a
+//! knows every row that can still arrive. An append whose rows are all there counts as stored. Any other is deleted, along with the
+//! later ones of its producer or chain, and the tombstones also hide rows that arrive late. Either decision is first stored as a
 //! [verdict](super::verdict), which binds every other owner.
 //!
 //! An intent is a cell in the row of the first message: `index:k` for an idempotency key, `index:p` for a producer. Its value is the
-//! [`Receipt`], followed by the row keys of the start and end of [`Intent::resolved`].
+//! [`Receipt`], followed by the row keys of the start and end of [`Intent::resolved`]. A put in a chain adds the number of that chain, in
+//! 4 bytes, which brokers up to 0.1.4 ignore.
 
 use std::collections::VecDeque;
+use std::num::NonZeroU32;
 use std::ops::Range;
 
 use hqueue_protocol::id::MessageId;
@@ -41,6 +43,9 @@ impl Intent {
         let mut value = Vec::new();
         self.receipt.encode(&mut value);
         value.extend([self.resolved.start, self.resolved.end].map(|id| row_key(partition, id)).as_flattened());
+        if let Some(chain) = self.receipt.chain() {
+            value.extend(chain.get().to_be_bytes());
+        }
         let qualifier = self.qualifier();
         call.row(&row_key(partition, first), self.arrival_ms, std::iter::once(Cell { family: INDEX, qualifier, value: &value }));
     }
@@ -48,7 +53,9 @@ impl Intent {
     pub(super) fn read(row: &Row) -> Option<Self> {
         let cell = row.cells.first()?;
         let receipt = Receipt::decode(&cell.value).filter(|r| parse_row_key(&row.key) == Some((r.partition, r.first)))?;
-        let mut ids = cell.value.get(Receipt::LEN..)?.chunks(KEY_LEN).map_while(parse_row_key).map(|(_, id)| id);
+        let (keys, rest) = cell.value.get(Receipt::LEN..)?.split_at_checked(2 * KEY_LEN)?;
+        let receipt = receipt.with_chain(rest.first_chunk().and_then(|chain| NonZeroU32::new(u32::from_be_bytes(*chain))));
+        let mut ids = keys.chunks(KEY_LEN).map_while(parse_row_key).map(|(_, id)| id);
         Some(Self { receipt, arrival_ms: cell.timestamp, resolved: ids.next()?..ids.next()? })
     }
 }
@@ -127,7 +134,7 @@ impl Intents {
         unwritten.map(mark).collect()
     }
 
-    /// Ends the partition's oldest append. A failed one takes its producer's later batches with it.
+    /// Ends the partition's oldest append. A failed one takes the later ones of its producer or chain with it.
     pub(super) fn settle(&mut self, first: MessageId, is_stored: bool) {
         let Some(receipt) = self.open.front().map(|open| open.intent.receipt).filter(|receipt| receipt.first == first) else {
             return;

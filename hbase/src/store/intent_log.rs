@@ -105,12 +105,15 @@ impl IntentLog<'_> {
         resolved.extend(intents.iter().map(|intent| (intent.resolved.start, intent.resolved.end)));
         let (mut stored, mut aborted, mut undecided) = (Vec::new(), Vec::<Intent>::new(), None);
         for intent in intents {
-            let (receipt, owner) = (intent.receipt, intent.resolved.start);
+            let owner = intent.resolved.start;
+            // Each broker numbers its own chains, so a recovered put must not seem to belong to one of ours.
+            let receipt = intent.receipt.with_chain(None);
             if resolved.get(&owner).is_some_and(|end| receipt.first < *end) {
                 stored.push(receipt);
                 continue;
             }
-            let is_orphan = aborted.iter().any(|earlier| earlier.resolved.start == owner && receipt.follows(&earlier.receipt));
+            let is_orphan =
+                aborted.iter().any(|earlier| earlier.resolved.start == owner && intent.receipt.follows(&earlier.receipt));
             let rows = self.count_rows(&receipt).await?;
             let proposal = if !is_orphan && rows >= u64::from(receipt.count) { Verdict::Commit } else { Verdict::Abort };
             // Rows that have expired may be missing although they were written.

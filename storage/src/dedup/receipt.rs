@@ -137,6 +137,19 @@ impl Receipt {
         IdRuns(runs)
     }
 
+    /// The [chain](Tag::in_chain) of the put, for a store that has to keep it beside the encoded receipt.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn chain(&self) -> Option<NonZeroU32> {
+        self.chain
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_chain(self, chain: Option<NonZeroU32>) -> Self {
+        Self { chain, ..self }
+    }
+
     /// Whether this is a later batch of the same partition and producer or chain, which must not be stored without `earlier`.
     #[must_use]
     pub fn follows(&self, earlier: &Self) -> bool {
