@@ -240,3 +240,10 @@ def test_a_signal_at_any_line_loses_and_repeats_no_job(broker, queue, handler):
     assert len(receipts) > 100 and receipts <= {f"{n} {partition} {at[0]} {at[1]}" for (partition, at), n in jobs.items()}
     assert len(set(jobs.values())) == len(jobs)
     assert "Traceback" not in done.stderr
+
+
+@pytest.mark.parametrize("size", [1, 1_100_000])
+def test_jobs_without_a_key_use_every_partition_whatever_their_size(broker, size):
+    note = Tasks("spread", client=Client(broker.address)).task(name="note")(lambda n: None)
+    note.enqueue("first")
+    assert {note.enqueue("x" * size).partition for _ in range(12)} == {0, 1, 2, 3}

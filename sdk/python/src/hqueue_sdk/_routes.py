@@ -7,6 +7,7 @@ import logging
 import math
 import os
 import time
+from collections.abc import Iterator
 
 from . import _decode, _runtime
 from ._brokers import Brokers
@@ -24,6 +25,11 @@ _LOCATIONS_SECONDS = 1
 _COUNT_SECONDS = 1
 """How long the partition count in a reply is used."""
 _RECOUNT_TIMEOUT_SECONDS = 3
+
+
+def new_turns() -> Iterator[int]:
+    """Starts at random, so that short-lived processes do not all choose the same partition."""
+    return itertools.count(int.from_bytes(os.urandom(2), "big"))
 
 
 class Routes:
@@ -45,7 +51,7 @@ class Routes:
         """By partition, and by owner."""
         self._unanswered: dict[object, tuple[str, float]] = {}
         """The owner of each call in flight, and when that call is late."""
-        self._turns = itertools.count(int.from_bytes(os.urandom(2), "big"))
+        self._turns = new_turns()
         self._avoided_until: dict[str, float] = {}
         self._lacks_owner = False
         self._locate_after = 0.0
@@ -102,10 +108,11 @@ class Routes:
             return False
         return bool(name) and self._down_until.get(name, 0) <= now and self._down_until.get(partition, 0) <= now
 
-    def choose_partition(self) -> int:
+    def choose_partition(self, turns: Iterator[int] | None = None) -> int:
         """Takes the partitions in turn. If all seem to be down, it prefers one that has an owner and has not failed itself."""
         count = self.partitions
-        first = next(self._turns)
+        turns = turns or self._turns
+        first = next(turns)
         fallback = first % count
         for turn in range(first, first + count):
             partition = turn % count
@@ -113,7 +120,7 @@ class Routes:
                 return partition
             if self.name(partition) and self._down_until.get(partition, 0) <= time.monotonic():
                 fallback = partition
-            next(self._turns)
+            next(turns)
         return fallback
 
     def note_sent(self, call: object, partition: int) -> None:

@@ -16,7 +16,7 @@ from .._brokers import Brokers
 from .._delivery import Batch
 from .._message import Receipt
 from .._publish_call import Numbering
-from .._routes import Routes
+from .._routes import Routes, new_turns
 from .._threads import Action, Waiter
 from ._entry import MAX_JOBS, Caller, Entry, wake_callers
 from ._job_publisher import JobCall, JobPublisher
@@ -42,6 +42,8 @@ class Destination(_runtime.ForkAware):
     def _reset(self) -> None:
         self._routes = Routes(self.brokers, self.queue, 1, is_pooled=True)
         self.publisher = JobPublisher(self._routes, self._spec, self.retry_for, self.time_limit)
+        self._first_turns = new_turns()
+        """The publisher places a job again if its first try is not sent. With shared turns, such jobs would skip every other partition."""
         self._waiting: deque[Caller] = deque()
         self._latest: JobCall | None = None
         self._waking: asyncio.AbstractEventLoop | None = None
@@ -137,7 +139,7 @@ class Destination(_runtime.ForkAware):
         routes = self._routes
         if routes.needs_lookup():
             return False
-        anywhere = routes.choose_partition()
+        anywhere = routes.choose_partition(self._first_turns)
         batches: dict[Entry | int, Batch] = {}
         for caller in callers:
             [entry] = caller.entries
