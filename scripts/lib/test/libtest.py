@@ -25,6 +25,9 @@ LONG_TESTS = (
     "docs commands::every_command_",
     # They compute several simulated clusters each, which takes minutes if other work shares two cores with them.
     "hqueue_broker simulation::scenarios::",
+    # They check a model after every event, and eight of them share the cores.
+    "hqueue_delivery tests::random::",
+    "hqueue_delivery tests::shares::",
     # It has a deadline of its own.
     "hbase conformance::hbase::limits::a_thousand_partitions",
     # They compile the generated code from scratch, while seven other tests share the cores.
