@@ -61,8 +61,11 @@ fn a_peer_that_goes_on_sending_still_gets_the_last_replies() {
     for sequence in 2..200 {
         peer.send(&call("echo", sequence, &bytes_struct(&[7; 1000])));
     }
+    let mut idle = server.connect();
+    eventually("both are connected", || server.counters.open_connections() == 2);
     let stopped = server.begin_stop().unwrap();
-    eventually("nobody listens any more", || TcpStream::connect(server.address).is_err());
+    // This shows that the connections know of the stop. The listener closes before they do.
+    assert_eq!(idle.until_closed(), b"");
     server.service.release.add_permits(1);
     assert_eq!(peer.reply(), reply("hold", 1, &[0]));
     let mut rest = [0];

@@ -89,12 +89,11 @@ fn async_is_synced_in_the_background_and_at_the_close() {
         let disk = lab.disk();
         let mut ledger = Ledger::new(&lab);
         let opened = lab.open(disk.clone()).await;
-        let before = disk.operations();
+        // The sync may happen before the put returns.
+        let syncs_before = opened.store.counters().syncs;
         ledger.put(&opened.queue, 0, 2, 10).await.unwrap();
-        let written = disk.operations();
-        assert!(written > before);
         let deadline = Instant::now() + Duration::from_secs(10);
-        while opened.store.counters().syncs == 0 || disk.operations() == written {
+        while opened.store.counters().syncs == syncs_before {
             assert!(Instant::now() < deadline, "nothing was synced in 10 s");
             tokio::task::yield_now().await;
         }
