@@ -38,12 +38,14 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Collectors;
 
 /** Drives the Java SDK for the conformance suite, as ../README.md specifies. */
 public class Adapter {
   static final BufferedReader INPUT = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+  private static final AtomicInteger PAUSED_HANDLERS = new AtomicInteger();
   private static final PrintStream OUTPUT = new PrintStream(new FileOutputStream(FileDescriptor.out), false, UTF_8);
   /** How often each value has been handled. */
   private static final Map<String, Integer> HANDLED = new ConcurrentHashMap<>();
@@ -277,14 +279,21 @@ public class Adapter {
         print(message.isAbandoned() ? "abandoned" : "stopping", value);
         throw new BusyException("interrupted");
       }
-      LockSupport.parkNanos(20_000_000);
+      pauseAtGate();
     }
+  }
+
+  /** Together, the handlers poll at most 500 times per second. Hundreds of them would otherwise keep the cores busy. */
+  private static void pauseAtGate() {
+    long pauseMs = Math.max(20, 2 * PAUSED_HANDLERS.incrementAndGet());
+    LockSupport.parkNanos(Duration.ofMillis(pauseMs).toNanos());
+    PAUSED_HANDLERS.decrementAndGet();
   }
 
   private static void hang(String gate) {
     while (!new File(System.getenv("GATES"), gate).exists()) {
       Thread.interrupted();
-      LockSupport.parkNanos(20_000_000);
+      pauseAtGate();
     }
   }
 

@@ -38,6 +38,11 @@ def report(value: str, delivery: hqueue_sdk.Delivery) -> None:
         say("error", value, code(error))
 
 
+def pause_at_gate() -> None:
+    """Together, the threads poll at most 1,000 times per second. Hundreds of them would otherwise keep the cores busy."""
+    time.sleep(max(0.02, threading.active_count() / 1000))
+
+
 def handle(message: Message) -> None:
     follow(message.text(), message)
 
@@ -60,9 +65,9 @@ def follow(value: str, message: Message) -> None:
             if job.is_abandoned or job.is_stopping:
                 say("abandoned" if job.is_abandoned else "stopping", value)
                 raise hqueue_sdk.Busy
-            time.sleep(0.02)
+            pause_at_gate()
     while step.startswith("hang") and not os.path.exists(os.path.join(os.environ["GATES"], step.removeprefix("hang"))):
-        time.sleep(0.02)
+        pause_at_gate()
     if step == "show":
         say("may-have-run", value, str(message.may_have_run).lower())
     if step == "id":
