@@ -7,6 +7,7 @@ use hqueue_tests::http::{Http, text};
 use hqueue_tests::letters::QUICK;
 use hqueue_tests::webhook::{Receiver, status};
 use hqueue_tests::{Broker, Consumer, PATIENCE, wait};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 fn put(broker: &Broker, partition: i16) -> String {
@@ -131,5 +132,7 @@ fn a_dead_event_has_its_last_error_and_the_times_of_its_last_attempt() {
     broker.run(&["dlq", "redrive", "q", "s", "--yes"]);
     let again = ask();
     let times = [&dead["finished_at"], &again["started_at"], &again["finished_at"]];
-    assert!(again["state"] == "dead" && times.map(text).is_sorted(), "{dead} {again}");
+    // The fractions have no trailing zeros, so as text ".03Z" would come after ".032Z".
+    let times = times.map(|time| text(time).parse::<Timestamp>().unwrap());
+    assert!(again["state"] == "dead" && times.is_sorted(), "{dead} {again}");
 }
