@@ -6,6 +6,7 @@ from datetime import datetime, timezone
 from . import _decode, _encode, _fields
 from ._brokers import Brokers
 from ._message import MessageId, Receipt
+from ._times import parse_datetime
 
 _EXPLANATION = _decode.struct(_decode.Explanation)
 
@@ -112,8 +113,7 @@ def _public(read: _decode.Standing) -> MessageStanding:
         state=read.state,
         text=read.text,
         reason=read.reason,
-        # Python 3.10 does not read the suffix Z.
-        time=datetime.fromisoformat(read.time.replace("Z", "+00:00")) if read.time else None,
+        time=parse_datetime(read.time) if read.time else None,
         endpoint=read.endpoint,
         attempts=read.attempts,
         last_error=read.last_error,

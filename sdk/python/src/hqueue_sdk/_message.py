@@ -10,6 +10,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, Protocol
 
 from . import _job_id
+from ._times import parse_datetime
 
 KEY_HEADER = "hq-key"
 _MAX_SEQUENCE = 32767
@@ -204,7 +205,7 @@ def position_id(position: Position) -> MessageId:
     if re.fullmatch(r"\d{1,18}:\d{1,5}|\d{13}", text):
         return MessageId(*map(int, text.split(":")))
     try:
-        return MessageId(epoch_ms(datetime.fromisoformat(text.replace("Z", "+00:00"))))
+        return MessageId(epoch_ms(parse_datetime(text)))
     except ValueError:
         expected = "earliest, latest, -10m, 1700000000000:12, epoch milliseconds or 2026-03-29T02:30:00Z"
         raise ValueError(f"invalid position {text!r}: expected {expected}") from None

@@ -1,11 +1,12 @@
 """The values that an argument can have: those of JSON, and a few types that travel as strings."""
 
-import re
 from collections.abc import Callable
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
+
+from .._times import parse_datetime, parse_time
 
 SCALARS = frozenset((str, int, float, bool, type(None)))
 TYPES: dict[str, type] = {"UUID": UUID, "Decimal": Decimal, "datetime": datetime, "date": date, "time": time}
@@ -13,18 +14,12 @@ TYPES: dict[str, type] = {"UUID": UUID, "Decimal": Decimal, "datetime": datetime
 MIXED = "mixed"
 """The type of an argument whose strings do not all stand for the same type."""
 
-
-def _iso(text: str) -> str:
-    """Python 3.10 reads neither the Z nor the nanoseconds that other languages write."""
-    return re.sub(r"\.\d+", lambda fraction: fraction[0].ljust(7, "0")[:7], text.replace("Z", "+00:00"))
-
-
 _PARSERS: dict[str, Callable[[str], object]] = {
     "UUID": UUID,
     "Decimal": Decimal,
-    "datetime": lambda text: datetime.fromisoformat(_iso(text)),
+    "datetime": parse_datetime,
     "date": date.fromisoformat,
-    "time": lambda text: time.fromisoformat(_iso(text)),
+    "time": parse_time,
 }
 
 

@@ -1,0 +1,19 @@
+"""The broker writes as many digits of a fraction as a time needs, and each version of Python has to read them."""
+
+from datetime import datetime, timezone
+
+import pytest
+
+from hqueue_sdk import MessageId, _decode, _explain, _message
+
+pytestmark = pytest.mark.parametrize(("fraction", "ms"), [("", 0), (".5", 500), (".03", 30), (".032", 32), (".032000001", 32)])
+
+
+def test_the_time_of_an_explanation(fraction, ms):
+    standing = _decode.Standing()
+    standing.time = f"2027-01-02T20:01:09{fraction}Z"
+    assert _explain._public(standing).time == datetime(2027, 1, 2, 20, 1, 9, 1000 * ms, timezone.utc)
+
+
+def test_a_time_as_a_position(fraction, ms):
+    assert _message.position_id(f"2027-01-02T20:01:09{fraction}Z") == MessageId(1_798_920_069_000 + ms)
