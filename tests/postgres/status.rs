@@ -1,7 +1,7 @@
 //! The status of several brokers is merged without hiding a problem.
 
 use hqueue_protocol::generated::THQueueAdminServiceSyncClient;
-use hqueue_tests::cluster::SHORT;
+use hqueue_tests::cluster::{SESSION, SHORT};
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::webhook::{Receiver, status};
 use hqueue_tests::{PATIENCE, wait};
@@ -31,7 +31,7 @@ fn an_outage_shows_every_offline_partition_and_that_dead_letters_are_not_counted
 #[test]
 fn a_queue_is_nearly_full_if_one_brokers_share_is() {
     let server = Postgres::start();
-    let brokers = start([&server.url(), &server.url()], SHORT);
+    let brokers = start([&server.url(), &server.url()], SESSION);
     brokers[0].run(&["create", "q", "--partitions", "2", "--max-bytes", "200000"]).text();
     wait_until_even(&brokers, "q");
     brokers[0].put("q", 0, &[&"x".repeat(70_000)]);

@@ -1,4 +1,4 @@
-"""The broker writes as many digits of a fraction as a time needs, and each version of Python has to read them."""
+"""A time in JSON has only as many digits as its fraction needs, and each version of Python has to read it."""
 
 from datetime import datetime, timezone
 

@@ -32,7 +32,7 @@ def test_failures_are_shown_without_a_retry_or_a_dead_letter(shop, pool):
     retried = ("dead", "no_letter", "OSError: offline (Celery has sent a retry)")
     expected = [RAISED, RAISED, SUCCEEDED, ACKNOWLEDGED] * 10 + [retried, SUCCEEDED]
     worker = shop.worker(pool)
-    wait(lambda: [(each["finished"], each["failed"]) for each in shop.subscription()["tasks"] if each["topic"] == "end"] == [(21, 21)])
+    wait(lambda: [(each["finished"], each["failed"]) for each in shop.subscription().get("tasks", []) if each["topic"] == "end"] == [(21, 21)])
     assert states(shop) == expected
     assert worker.output.count("] received") == len(expected)
     assert rows(shop.broker, "dlq", "list", "celery", "celery") == []
