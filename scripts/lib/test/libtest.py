@@ -24,7 +24,7 @@ LONG_TESTS = (
     # It runs every command of the manual.
     "docs commands::every_command_",
     # They compute several simulated clusters each, which takes minutes if other work shares two cores with them.
-    "hqueue_broker simulation::scenarios::",
+    "hqueue_broker simulation::",
     # They check a model after every event, and eight of them share the cores.
     "hqueue_delivery tests::random::",
     "hqueue_delivery tests::shares::",
@@ -38,6 +38,9 @@ LONG_TESTS = (
     "hbase operators::",
     "postgres history::",
     "postgres outbox::history::",
+    # One registers 500 subscribers and the other migrates 14 directories, which takes two minutes on busy cores.
+    "postgres endpoints::after_a_handover_an_endpoint_also",
+    "postgres migrate::fixtures::the_other_fixtures",
 )
 # Between the end of one test and the start of the next, it can seem that only overdue tests are left.
 QUIET_SECONDS = 3
