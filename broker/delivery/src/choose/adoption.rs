@@ -126,10 +126,12 @@ fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal, is_redeliv
     let Some((lane_id, lane)) = lanes.at(id).or(unsorted) else {
         return if lanes.rules().has_parallel { Ok(None) } else { Err(Unadopted::Never) };
     };
+    // A redriven message that only waits must not displace a job that has already begun.
+    let is_key_in_call = || calls.iter().flat_map(|call| &call.lanes).any(|(other, _)| *other == lane_id);
     match lane.class {
         Class::DEAD | Class::BLOCKED => Err(Unadopted::Never),
         Class::FORMER => Err(Unadopted::NotYet),
-        _ if lane.is_lent || lane.flight.is_some() => Err(Unadopted::NotYet),
+        _ if lane.flight.is_some() || (lane.is_lent && is_key_in_call()) => Err(Unadopted::NotYet),
         _ if lane.kind == Kind::Parallel && !lane.is_resolved => Ok(None),
         _ if lane.kind == Kind::Parallel => Ok(detach::detach(lanes, lane_id, id + 1, false).first().map(|(id, _)| *id)),
         _ => Ok(Some(detach::split(lanes, lane_id, id).unwrap_or(lane_id))),

@@ -141,6 +141,17 @@ fn an_accepted_letter_is_not_sent_again_for_a_second_command() {
 }
 
 #[test]
+fn they_wait_for_a_job_of_their_key_that_a_former_owner_has_sent() {
+    let mut fixture = redriving(Ordering::Key, 1);
+    fixture.stored = 1..=10;
+    let call = fixture.adopt(&[9]).unwrap();
+    assert_eq!(fixture.calls(), []);
+    fixture.complete(call, Reply::All);
+    assert_eq!(fixture.calls()[0].1[0], 1);
+    assert_eq!(fixture.adopt(&[10]), Err(Unadopted::NotYet));
+}
+
+#[test]
 fn an_adopted_letter_holds_its_key_and_is_removed_only_if_it_succeeds() {
     for reply in [Reply::All, Reply::Inconclusive, FAILED] {
         let mut fixture = Fixture::new(Ordering::Key, 8, 1);

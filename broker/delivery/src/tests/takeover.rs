@@ -131,6 +131,16 @@ fn a_result_does_not_count_for_an_id_that_the_log_has_used_again() {
 }
 
 #[test]
+fn results_count_while_a_redrive_waits_for_their_key() {
+    let (mut fixture, epoch) = after_crash();
+    apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
+    let slice = fixture.chunk(id(1), 1).slices.remove(0);
+    fixture.delivery.handle(Event::Offered { slice, are_letters: true, refusal: None }, fixture.now);
+    apply(&mut fixture, (2..=9).map(|n| result(epoch, id(n), CONSUMED, 0)).collect::<Vec<_>>());
+    assert_eq!(fixture.checkpoint(), id(9));
+}
+
+#[test]
 fn commands_that_repeat_messages_void_the_results() {
     let rescan = Event::Rescan { filter: 0, may_exclude: false };
     let replay = Event::Replay(Checkpoint::at(id(0)));
