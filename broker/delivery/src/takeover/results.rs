@@ -15,7 +15,7 @@ use super::search::{Found, Scope, Search, Step};
 use super::skipped::clear_way;
 use crate::call::{Failure, Reply};
 use crate::choose::adoption::Unadopted;
-use crate::fail::poison;
+use crate::fail::{Poison, poison};
 use crate::ids::{Ordinal, id_of, ordinal};
 use crate::tasks::{TaskPolicy, TopicId};
 
@@ -106,13 +106,23 @@ impl Results {
     fn begin(&self, scope: &mut Scope<'_>, search: &mut Search, id: MessageId, result: &Arc<Finished>) -> Step<Found> {
         clear_way(scope, search, id)?;
         let (reply, task) = self.judge(scope, search, ordinal(id), result)?;
-        let is_next = |used: u32| result.attempt == 0 || result.attempt - 1 == used;
-        let request = if result.is_consumed() {
+        // The checkpoint counts a message's attempts, but only the record says that the last of them has ended it.
+        let is_final = is_final(result, reply, scope.poison.for_task(&task));
+        let is_next = |used: u32| result.attempt == 0 || result.attempt - 1 == used || (is_final && result.attempt == used);
+        let mut request = if result.is_consumed() {
             search.begin_call(scope, &[id], is_next)?
         } else {
             let ids = result.runs.iter().flat_map(|run| run.0.clone()).take(MAX_CALL_MESSAGES);
             search.begin_call(scope, &ids.map(id_of).collect::<Vec<_>>(), is_next)?
         };
+        if is_final
+            && request.attempts == result.attempt
+            && let Some((lane, _)) = scope.lanes.at(ordinal(id))
+        {
+            // Applying the result counts it again.
+            request.attempts -= 1;
+            scope.lanes.update(lane, |lane| lane.setback().trouble.get_or_insert_default().attempts = request.attempts);
+        }
         let result = Applied { first: id, attempts: request.attempts, reply, source: Arc::clone(result) };
         Ok(Found::Result { call: request.call, task, result: Box::new(result) })
     }
@@ -133,4 +143,14 @@ impl Results {
         let is_attempt = task.attempts.is_some() || !scope.poison.is_last(result.attempt) || (is_to_blame && has_evidence);
         Ok((Reply::Failed(Failure { is_attempt, has_evidence, is_outage: false, is_spared: false, is_crash: false }), task))
     }
+}
+
+/// Whether this is a numbered attempt of one message, after which that message is given up.
+fn is_final(result: &Finished, reply: Reply, poison: Poison) -> bool {
+    let gives_up = match reply {
+        Reply::Rejected => true,
+        Reply::Failed(failure) => failure.is_attempt && poison.is_last(result.attempt),
+        _ => false,
+    };
+    gives_up && result.attempt > 0 && result.messages() == 1
 }

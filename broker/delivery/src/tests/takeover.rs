@@ -176,6 +176,24 @@ fn skipped_jobs_do_not_keep_the_later_results_of_their_keys_from_counting() {
 }
 
 #[test]
+fn a_final_failure_that_the_checkpoint_has_counted_still_ends_its_job() {
+    for is_rejected in [true, false] {
+        let (mut fixture, epoch) = after_crash();
+        let (end, attempts) =
+            if is_rejected { (End::Reply(Reply::Rejected), 1) } else { (End::Failed(None), fixture.options.max_attempts) };
+        let mut results: Vec<_> = (1..=attempts).map(|attempt| result(epoch, id(1), end.clone(), attempt)).collect();
+        results.extend((2..=9).map(|n| result(epoch, id(n), CONSUMED, 0)));
+        apply(&mut fixture, results.clone());
+        fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+        fixture.crash();
+        apply(&mut fixture, results);
+        assert_eq!(fixture.delivery.report().unfinished, 1, "{end:?}");
+        let Some(Action::StoreLetters(letters)) = fixture.delivery.poll(Demand::Letters(9), fixture.now) else { panic!() };
+        assert_eq!((letters[0].id, letters[0].attempts), (id(1), attempts));
+    }
+}
+
+#[test]
 fn a_failure_counts_once_and_only_as_the_next_attempt() {
     let (mut fixture, epoch) = after_crash();
     apply(&mut fixture, [2, 1, 1, 4].map(|attempt| result(epoch, id(1), End::Failed(None), attempt)));
