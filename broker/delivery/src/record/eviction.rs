@@ -110,6 +110,7 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allow
             evict_last_first(lanes, ids, &stays_away);
         }
     }
+    record.note_overflow(lanes, allowance);
     record.review_keys(lanes, allowance);
 }
 

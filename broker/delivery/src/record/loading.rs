@@ -179,7 +179,9 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     // Evicted lanes that wait for their letters must not come back before there is use for them.
     let needs_letters = has_given_up && index.count(Class::DEAD) == 0 && absent.count(Class::FORMER) == 0;
     // A small record is loaded whole, so that `status` can name every key. Parked lanes come back only when they are needed.
-    let may_fit = index.tally().bytes < allowance / 4 && absent.lanes > absent.count(Class::PARKED);
+    let may_fit = index.tally().bytes < allowance / 4
+        && absent.lanes > absent.count(Class::PARKED)
+        && !record.has_overflowed(lanes, allowance);
     // See `leftovers.rs`.
     let is_failing = record.drop_at.is_some();
     let needs_oldest = !record.knows_oldest(lanes) || needs_letters || may_fit;

@@ -44,6 +44,8 @@ pub struct Record {
     pub(super) unconfirmed: Option<RecordWrite>,
     /// The revision of the lanes at which nothing more could be stored or evicted.
     pub(super) tidy_at: Option<u64>,
+    /// The number of unfinished messages and the allowance when lanes were last evicted.
+    overflow: Option<(u64, usize)>,
 }
 
 impl Record {
@@ -65,6 +67,7 @@ impl Record {
             hides_topics: false,
             unconfirmed: None,
             tidy_at: None,
+            overflow: None,
         }
     }
 
@@ -132,6 +135,15 @@ impl Record {
     /// Whether memory has every unfinished message, so that another record could be written from it.
     pub fn is_in_memory(&self, lanes: &Lanes) -> bool {
         self.absent.is_empty() && lanes.iter().all(|(_, lane)| lane.backlog.gap().is_none())
+    }
+
+    pub(super) const fn note_overflow(&mut self, lanes: &Lanes, allowance: usize) {
+        self.overflow = Some((self.absent.messages + lanes.index().tally().messages, allowance));
+    }
+
+    /// Whether as many messages as now have already proved too many for this allowance.
+    pub(super) fn has_overflowed(&self, lanes: &Lanes, allowance: usize) -> bool {
+        self.overflow == Some((self.absent.messages + lanes.index().tally().messages, allowance))
     }
 
     /// Whether nothing is left to store or evict.

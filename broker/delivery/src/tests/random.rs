@@ -178,7 +178,8 @@ fn nothing_is_forgotten_in_parallel_lanes() {
 #[test]
 fn nothing_is_forgotten_or_held_up_among_workers_with_different_tasks() {
     let some_tasks = || (0..4).filter(|_| fastrand::bool()).collect::<Vec<u8>>();
-    for seed in seeds(6) {
+    // With the last seed, one page of lanes takes the memory from nearly empty to full.
+    for seed in seeds(7) {
         let mut model = model(if seed % 4 == 3 { seed } else { 2 * seed });
         model.optional_every = usize::MAX;
         model.named_every = fastrand::usize(2..30);
