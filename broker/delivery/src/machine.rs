@@ -181,7 +181,10 @@ impl Delivery {
                 let obsolete_to = self.report().obsolete_to;
                 self.hold.handle(event, &mut self.calls, obsolete_to, now);
             }
-            Event::Claim(event) => OpenClaim::handle(&mut self.claim, event),
+            Event::Claim(event) => {
+                OpenClaim::handle(&mut self.claim, event);
+                self.cursor.set_has_claim(self.claim.is_some());
+            }
 
             Event::Scanned { query, rows, wall_ms } if query.is_head() => match self.open(query.token, rows, wall_ms) {
                 Ok(is_found) => losses.is_record_missing = !is_found,

@@ -155,7 +155,7 @@ impl Room<'_> {
         // Reading stops at half of the memory, so more than three quarters have come from the record, as after a restart.
         let has_absent = self.record.is_some_and(|record| !record.absent().is_empty());
         let is_overloaded = has_absent && self.lanes.index().tally().quiet_bytes >= self.allowance / 4 * 3;
-        self.is_passing() || is_overloaded || record::has_former(self.lanes, self.record)
+        self.is_passing() || self.cursor.has_claim() || is_overloaded || record::has_former(self.lanes, self.record)
     }
 
     /// Whether so much memory is in use that lanes should be stored and evicted. Less than a quarter of it is not worth a write.

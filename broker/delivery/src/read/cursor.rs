@@ -55,6 +55,8 @@ pub struct Cursor {
     backlog: Option<Box<BacklogWatch>>,
     /// A command needs every message to be read.
     is_read_to_end: bool,
+    /// A claim is open, and has to reach its messages however many quiet lanes come before them.
+    has_claim: bool,
 }
 
 impl Cursor {
@@ -71,6 +73,7 @@ impl Cursor {
             replay: None,
             backlog: None,
             is_read_to_end: false,
+            has_claim: false,
         }
     }
 
@@ -120,6 +123,14 @@ impl Cursor {
 
     pub const fn is_read_to_end(&self) -> bool {
         self.is_read_to_end
+    }
+
+    pub const fn set_has_claim(&mut self, has_claim: bool) {
+        self.has_claim = has_claim;
+    }
+
+    pub const fn has_claim(&self) -> bool {
+        self.has_claim
     }
 
     /// Whether a new cursor at its position would behave like this one.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
-use super::search::{Found, Scope, Search, Step};
+use super::search::{Found, MAX_EVICTION_WAITS, Scope, Search, Step};
 use super::skipped::clear_way;
 use crate::choose::adoption::Unadopted;
 use crate::ids::{id_of, ordinal};
@@ -30,12 +30,13 @@ pub(super) struct RunningJob {
     ids: Vec<MessageId>,
     attempt: u32,
     guess: Guess,
+    eviction_waits: u32,
     pub(super) has_letter: Option<bool>,
 }
 
 impl RunningJob {
     pub(super) fn new(ids: &[MessageId], attempt: u32) -> Self {
-        Self { ids: ids.to_vec(), attempt, guess: Guess::Next, has_letter: None }
+        Self { ids: ids.to_vec(), attempt, guess: Guess::Next, eviction_waits: 0, has_letter: None }
     }
 
     pub(super) fn next(&mut self, scope: &mut Scope<'_>, search: &mut Search) -> Found {
@@ -47,6 +48,10 @@ impl RunningJob {
                 _ if !matches!(found, Found::Refused(Unadopted::Never)) => return found,
                 // The results of other workers may make it the next of its lanes.
                 Guess::Next if scope.hold.awaits_results() && !is_passed => return Found::Refused(Unadopted::Later),
+                Guess::Next if self.eviction_waits < MAX_EVICTION_WAITS && lacks_room_to_read(scope, last) => {
+                    self.eviction_waits += 1;
+                    return Found::NeedsPause;
+                }
                 Guess::Next if !scope.hold.is_repositioned() && !is_passed => {
                     Guess::Ahead { visited: 0, firsts: BTreeSet::new() }
                 }
@@ -100,6 +105,10 @@ impl RunningJob {
         scope.hold.stamp(&mut request, last);
         Ok(Found::Job(Box::new(request)))
     }
+}
+
+fn lacks_room_to_read(scope: &Scope<'_>, id: MessageId) -> bool {
+    scope.can_read && ordinal(id) > scope.cursor.mark().after && scope.room().needs_eviction()
 }
 
 /// The oldest unfinished message that this one is ordered after, or else its own id. `None` if its ordered lane has passed it.

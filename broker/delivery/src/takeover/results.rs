@@ -11,7 +11,7 @@ use std::sync::Arc;
 use hqueue_protocol::id::MessageId;
 
 use super::finished::{Applied, End, Finished};
-use super::search::{Found, Scope, Search, Step};
+use super::search::{Found, MAX_EVICTION_WAITS, Scope, Search, Step};
 use super::skipped::clear_way;
 use crate::call::{Failure, Reply};
 use crate::choose::adoption::Unadopted;
@@ -21,8 +21,6 @@ use crate::tasks::{TaskPolicy, TopicId};
 
 /// This many results hold the state for about a millisecond.
 const RESULTS_PER_TURN: u32 = 256;
-/// How often the claim waits for an eviction without applying anything in between. If the record cannot be written, none comes.
-const MAX_EVICTION_WAITS: u32 = 64;
 /// Far more than a call has. It bounds the memory that an edited node can take.
 const MAX_CALL_MESSAGES: usize = 1 << 20;
 

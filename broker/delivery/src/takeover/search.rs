@@ -20,6 +20,9 @@ use crate::record::{self, Query, Record};
 use crate::tasks::TaskPolicy;
 use crate::upkeep::{self, Rows};
 
+/// How often a claim waits for an eviction without applying anything in between. If the record cannot be written, none comes.
+pub(super) const MAX_EVICTION_WAITS: u32 = 64;
+
 /// The parts of the state machine that a claim uses.
 #[derive(Debug)]
 pub struct Scope<'a> {

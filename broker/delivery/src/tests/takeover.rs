@@ -176,6 +176,23 @@ fn skipped_jobs_do_not_keep_the_later_results_of_their_keys_from_counting() {
 }
 
 #[test]
+fn claims_reach_past_more_keys_than_fit_in_memory() {
+    let mut fixture = Fixture::new(Ordering::Key, 300, 300);
+    fixture.delivery.memory = 40 * LANE_BYTES;
+    fixture.hold(HoldEvent::HasWorkers(true));
+    fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+    let epoch = fixture.epoch();
+    fixture.crash();
+    fixture.hold(HoldEvent::Reachable);
+    fixture.now += 2 * JOB_GRACE;
+    assert!(matches!(fixture.delivery.poll(Demand::Recovery, fixture.now), Some(Action::Recover(Recovery::Collect(_)))));
+    apply(&mut fixture, [result(epoch, id(150), CONSUMED, 0)]);
+    fixture.hold(HoldEvent::ResultsApplied);
+    assert!(fixture.adopt(&[300]).is_ok());
+    assert_eq!(fixture.delivery.report().unfinished, 299);
+}
+
+#[test]
 fn a_final_failure_that_the_checkpoint_has_counted_still_ends_its_job() {
     for is_rejected in [true, false] {
         let (mut fixture, epoch) = after_crash();
