@@ -69,8 +69,12 @@ impl PostgresCoordinator {
         check_path(path)?;
         let queue = self.shared.calls.lock().clone()?;
         let (reply, answer) = oneshot::channel();
-        // If the session ends first, the reply is dropped.
-        let _ = queue.send(call(path.to_owned(), reply)).await;
+        match queue.reserve().await {
+            Ok(permit) => permit.send(call(path.to_owned(), reply)),
+            Err(_) => drop(reply),
+        }
+        // A call that is sent just as the session ends stays in the channel until the last sender is gone.
+        drop(queue);
         answer.await.unwrap_or_else(|_| {
             let lost = || CoordinationError::Away("the session with PostgreSQL was lost during the call".to_owned());
             Err(if self.shared.closing.is_cancelled() { CoordinationError::Closed } else { lost() })
@@ -187,5 +191,26 @@ impl Coordinator for PostgresCoordinator {
 impl Drop for PostgresCoordinator {
     fn drop(&mut self) {
         self.shared.closing.cancel();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    #[test]
+    fn a_call_that_is_sent_as_the_session_ends_is_answered() {
+        let coordinator = PostgresCoordinator { shared: Arc::new(Shared::new()), ended: CancellationToken::new() };
+        let (sender, receiver) = mpsc::channel(1);
+        *coordinator.shared.calls.lock() = Ok(sender);
+        let call = coordinator.call("/n", |path, reply| {
+            drop(receiver);
+            *coordinator.shared.calls.lock() = Err(CoordinationError::Away("no session".to_owned()));
+            Call::Get(path, reply)
+        });
+        assert!(matches!(call.now_or_never(), Some(Err(CoordinationError::Away(_)))));
     }
 }

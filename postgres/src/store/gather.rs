@@ -54,7 +54,11 @@ impl<T, R> Gather<T, R> {
             || StoreError::Remote { what: self.what, reason: "the statement was cancelled".to_owned(), retryable: true };
         let (mut requests, mut followers) = match self.join(partition, bytes, request) {
             Place::First(request, followers) => (vec![request], followers),
-            Place::Following(result) => return result.await.map_err(|_| unanswered())?,
+            Place::Following(result) => {
+                // A request that is sent just as the first caller is cancelled stays in the channel until the sender is gone.
+                self.latest.lock().take_if(|group| group.followers.is_closed());
+                return result.await.map_err(|_| unanswered())?;
+            }
         };
         let mut joined = None;
         while joined < Some(followers.len()) {
