@@ -148,6 +148,19 @@ def errors_of(process, status):
     return errors
 
 
+@pytest.mark.parametrize(("target", "beginning"), [("shop:tasks", b"Running the tasks"), ("shop:invalid", b"error: ")])
+def test_unbuffered_output_is_written_in_whole_lines(start, target, beginning):
+    # Each write is one datagram.
+    reading, writing = socket.socketpair(type=socket.SOCK_DGRAM)
+    with reading, writing:
+        redirect = f'PYTHONUNBUFFERED=1 exec "$0" "$@" >&{writing.fileno()} 2>&1'
+        start(target, through=("bash", "-c", redirect), pass_fds=[writing.fileno()])
+        reading.settimeout(TIMEOUT)
+        written = reading.recv(4096)
+    assert written.startswith(beginning)
+    assert written.endswith(b"\n")
+
+
 def test_queues_are_announced_and_share_the_concurrency(start, said, client, queue):
     for each in [queue, client.ensure_queue("other", partitions=1, ttl=3600)] * 5:
         each.put("alone", "")

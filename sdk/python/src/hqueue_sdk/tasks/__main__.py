@@ -28,7 +28,7 @@ def _main() -> int:
     try:
         _work(channel, flags)
     except Error as error:
-        print(f"error: {error}", file=sys.stderr)
+        print(f"error: {error}\n", end="", file=sys.stderr)
         return CANNOT_RUN
     except (Exception, SystemExit):  # noqa: BLE001 - importing the application can raise anything
         traceback.print_exc()

@@ -206,7 +206,8 @@ class _Supervisor:
         if not self._plan.is_quiet and text not in self._printed:
             self._printed.add(text)
             with contextlib.suppress(OSError, UnicodeError):
-                print(text, flush=True)
+                # Under PYTHONUNBUFFERED, `end` is a separate write, and a job's output could come before it.
+                print(f"{text}\n", end="", flush=True)
 
     def _reap(self) -> None:
         """Collects every process that has ended, because a container's first process also inherits all orphans."""
