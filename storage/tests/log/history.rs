@@ -124,7 +124,11 @@ fn merged_runs_and_deep_indexes_find_every_row() {
         let disk = lab.disk();
         let rig = Rig::open(&lab, &disk).await;
         rig.append(0..4000, START_MS).await.unwrap();
-        rig.record(3900..6000).await;
+        // Runs of the same age are ordered by when their merges ended, and then the number that remains is random.
+        for first in (3900..6000).step_by(10) {
+            lab.clock.advance(1);
+            rig.record(first..first + 10).await;
+        }
         eventually(async || files(&disk, ".run").len() <= 10).await;
         rig.store.close().await;
         let rig = Rig::open(&lab, &disk).await;

@@ -86,20 +86,20 @@ fn at_every_byte_of_a_compressed_write() {
 }
 
 fn end_at_every_byte(lab: Lab) {
-    run(async {
-        let life = live(&lab, 12).await;
-        let writes = |n: &usize| matches!(life.changes[*n], Change::Write { .. });
-        let mut writes: Vec<usize> = (0..life.changes.len()).filter(writes).collect();
-        if scale() == 1 {
-            writes.drain(..writes.len() - 1);
-        }
-        for n in writes {
-            let Change::Write { bytes, .. } = &life.changes[n] else { continue };
-            // Where a write has pages of zeros at its end, one cut in them is like the other.
-            let told = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 2).min(bytes.len());
+    let life = run(live(&lab, 12));
+    let writes = |n: &usize| matches!(life.changes[*n], Change::Write { .. });
+    let mut writes: Vec<usize> = (0..life.changes.len()).filter(writes).collect();
+    if scale() == 1 {
+        writes.drain(..writes.len() - 1);
+    }
+    for n in writes {
+        let Change::Write { bytes, .. } = &life.changes[n] else { continue };
+        // Where a write has pages of zeros at its end, one cut in them is like the other.
+        let told = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 2).min(bytes.len());
+        run(async {
             for torn_at in 0..told {
                 life.check(&lab, n, Some(torn_at)).await;
             }
-        }
-    });
+        });
+    }
 }
