@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from proxy import Proxy
-from service import Serve, Service
+from service import HOUR, Serve, Service, pending
 from support import Broker, most_at_once, wait
 
 SLOTS = 270
@@ -39,10 +39,12 @@ def test_a_task_can_have_as_many_of_its_own(broker: Broker, serve: Serve, tmp_pa
     assert most_at_once(worker) == SLOTS
 
 
-def test_an_older_broker_fills_256_and_the_worker_warns_once(proxy: Proxy, serve: Serve, tmp_path: Path) -> None:
+def test_an_older_broker_fills_256_and_the_worker_warns_once(broker: Broker, proxy: Proxy, serve: Serve, tmp_path: Path) -> None:
     proxy.hides_slots = True
-    worker = serve(proxy.url, "mail").work(concurrency=SLOTS)
+    worker = serve(proxy.url, "mail", f"nightly,every={HOUR}").work(concurrency=SLOTS)
     wait("the warning", lambda: worker.logged("fills only 256"))
+    # A start that is cut off begins afresh, and warns again. The Rust worker stores its schedules once it has started.
+    wait("the schedule", lambda: pending(broker))
     proxy.cut()
     wait("another attach", lambda: len(proxy.attaches) > 1)
     fill(worker, 256)
