@@ -64,6 +64,18 @@ fn a_job_is_reported_and_repaired_by_its_id() {
 }
 
 #[test]
+fn a_job_is_found_by_the_partition_and_id_that_a_list_prints() {
+    let receiver = Receiver::start(|_, _| rejection("no"));
+    let broker = start(&receiver);
+    let job = put(&broker, "");
+    let dead = reach(&broker, &job, "dead");
+    wait("the dead letter", PATIENCE, || letters(&broker, "q", "s").len() == 1);
+    let listed = broker.run(&["dlq", "list", "q", "s"]);
+    let columns: Vec<_> = listed.text().split_whitespace().collect();
+    assert_eq!(broker.run(&["job", "q", columns[0], columns[1], "--format", "json"]).json_lines(), [dead]);
+}
+
+#[test]
 fn dead_letters_are_dropped_by_job_ids_only_if_all_are_found() {
     let receiver = Receiver::start(|_, _| rejection("no"));
     let broker = start(&receiver);
@@ -115,7 +127,9 @@ fn an_id_that_does_not_fit_gets_a_clear_error() {
     broker.create("q", 2);
     let pending = put(&broker, "&delay=1h");
     for (command, code, says) in [
-        ("job q 17:0", 2, "invalid job id"),
+        ("job q 17:0", 2, "job id such as"),
+        ("job q 1", 2, "needs a message id"),
+        ("job q 0-17-0 17:0", 2, "takes no message id"),
         ("explain q 0-17", 2, "job id such as"),
         ("resend q s 0-17-0 17:0", 2, "takes no message id"),
         ("resume q s --id 17:0", 2, "--partition"),

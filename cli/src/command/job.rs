@@ -3,10 +3,10 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use hqueue::JobStatus;
+use hqueue::{JobStatus, MessageId};
 use hqueue_json::rfc3339;
-use hqueue_protocol::JobId;
 
+use super::message_argument::PartitionOrJob;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{error_text, print_json};
@@ -21,9 +21,11 @@ use crate::values;
 pub(crate) struct Job {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// The id that an SDK or the HTTP API returned, or that explain printed.
+    /// The id that an SDK or the HTTP API returned, or the partition that a list shows.
     #[arg(value_name = "JOB_ID")]
-    id: JobId,
+    job: PartitionOrJob,
+    /// After a partition, the message id, as printed by jobs, attempts, dlq list and scan.
+    id: Option<MessageId>,
     /// Report on this subscriber.
     ///
     /// By default, it is the one with which the job has got least far, among those that want it. --name means the same.
@@ -35,8 +37,9 @@ pub(crate) struct Job {
 
 impl Job {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        let job = self.job.followed_by(self.id)?;
         let admin = self.connection.open().await?.admin();
-        let status = admin.call_job_status(&self.queue, &self.id.to_string(), self.subscriber.as_deref()).await?;
+        let status = admin.call_job_status(&self.queue, &job.to_string(), self.subscriber.as_deref()).await?;
         if self.connection.is_json() {
             return print_json(&hqueue_json::JobStatus::from(status));
         }
