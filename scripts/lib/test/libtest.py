@@ -28,7 +28,7 @@ LONG_TESTS = (
     # They check a model after every event, and eight of them share the cores.
     "hqueue_delivery tests::random::",
     "hqueue_delivery tests::shares::",
-    # At a larger scale they cut every write instead of one, and each write has a deadline of its own.
+    # At a larger scale they make about 25,000 cuts instead of 300, and each cut has a deadline of its own.
     "log torn_tail::at_every_byte_",
     # It has a deadline of its own.
     "hbase conformance::hbase::limits::a_thousand_partitions",

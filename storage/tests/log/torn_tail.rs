@@ -96,10 +96,9 @@ fn end_at_every_byte(lab: Lab) {
         let Change::Write { bytes, .. } = &life.changes[n] else { continue };
         // Where a write has pages of zeros at its end, one cut in them is like the other.
         let told = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 2).min(bytes.len());
-        run(async {
-            for torn_at in 0..told {
-                life.check(&lab, n, Some(torn_at)).await;
-            }
-        });
+        // Each cut has its own deadline, because the writes range from 2 bytes to 16 KiB.
+        for torn_at in 0..told {
+            run(life.check(&lab, n, Some(torn_at)));
+        }
     }
 }
