@@ -8,6 +8,7 @@ from celery_rig import POOLS, pools
 from helpers import TIMEOUT, rows, wait, wait_until_consumed
 
 import hqueue_sdk
+from hqueue_sdk.celery import _envelope
 
 
 @pools(*POOLS)
@@ -41,6 +42,23 @@ def test_an_eta_waits_in_the_broker(shop, protocol):
         shop.step.apply_async(["later"], eta=eta)
     delayed = rows(shop.broker, "delayed", "list", "celery")
     assert [(each["topic"], each["deliver_at"][:19]) for each in delayed] == [("step", due.isoformat()[:19])] * 3
+
+
+@pytest.mark.parametrize("protocol", [1, 2])
+def test_a_task_that_is_released_early_takes_no_slot(shop, protocol, monkeypatch):
+    shop.settings["task_protocol"] = protocol
+    shop.worker(concurrency=1)
+    # The broker delivers these at once, as it does when its clock is ahead.
+    monkeypatch.setattr(_envelope, "_due", lambda _: None)
+    for _ in range(3):
+        shop.step.apply_async(["tomorrow"], countdown=86400)
+    due = datetime.now(timezone.utc) + timedelta(seconds=3)
+    soon = shop.step.apply_async(["soon"], eta=due)
+    shop.step.delay("now").get(TIMEOUT)
+    soon.get(TIMEOUT)
+    assert datetime.now(timezone.utc) >= due
+    assert sorted(shop.begun()) == ["now", "soon"]
+    wait(lambda: shop.broker.run("jobs", "celery", "celery").count("deferred") == 3)
 
 
 @pools("gevent")

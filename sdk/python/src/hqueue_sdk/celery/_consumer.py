@@ -33,6 +33,8 @@ SUBSCRIBER = "celery"
 _OPTIONS = {"ordering": "key", "max-run-time": "7d"}
 """That is the longest run time. Celery has its own time limits, and would not stop a task that the broker has given up."""
 _LOOKUP_PAUSE_SECONDS = 5
+_EARLY_SECONDS = 1
+"""A task may wait this long for its `eta` in a slot, so that ordinary differences between clocks cost no second delivery."""
 
 
 class _Held:
@@ -159,7 +161,8 @@ class Consumer:
             return False
         try:
             received = _envelope.decode(held.message, self._channel, tag, held.job._is_marked_as_repeat)
-        except Reject as error:
+            self._check_due(held, received)
+        except (Busy, Reject) as error:
             held.settle(error)
             return False
         self._check_key(held.message)
@@ -178,6 +181,14 @@ class Consumer:
             if self._tasks is None or not is_reported or isinstance(error, MemoryError):
                 raise
         return True
+
+    def _check_due(self, held: _Held, received: Any) -> None:
+        """A broker whose clock is ahead releases a task early. Celery would keep it in a slot until its `eta`."""
+        if self._tasks is None or held.revoked_id is not None:
+            return
+        seconds = _envelope.seconds_until_due(held.message, received.headers)
+        if seconds > _EARLY_SECONDS:
+            raise Busy("the task's eta has not come yet by the worker's clock", retry_after=seconds)
 
     def _check_key(self, message: Message) -> None:
         task = (self._tasks or {}).get(message.topic)

@@ -59,10 +59,15 @@ def sent_at(message: Message) -> int | None:
 
 
 def task_id(message: Message) -> str | None:
-    try:
-        return str(_task_fields(json.loads(message.value))["id"])
-    except (KeyError, TypeError, ValueError):
-        return None
+    fields = _stored_fields(message)
+    return str(fields["id"]) if "id" in fields else None
+
+
+def seconds_until_due(message: Message, headers: dict[str, Any]) -> float:
+    """Uses this machine's clock, as Celery does. The decoded message's `headers` save a second parse, except in version 1 of the protocol."""
+    fields = headers if "task" in headers else _stored_fields(message)
+    due = _due(fields.get("eta"))
+    return 0 if due is None else due.timestamp() - time.time()
 
 
 def own_command(envelope: Envelope) -> dict[str, Any]:
@@ -74,6 +79,13 @@ def revoked_by(command: dict[str, Any]) -> list[str]:
     if command.get("method") not in ("revoke", "terminate"):
         return []
     return [str(each) for each in maybe_list(command["arguments"].get("task_id")) or ()]
+
+
+def _stored_fields(message: Message) -> dict[str, Any]:
+    try:
+        return _task_fields(json.loads(message.value))
+    except (KeyError, TypeError, ValueError):
+        return {}
 
 
 def _task_fields(envelope: Envelope) -> dict[str, Any]:
