@@ -94,10 +94,11 @@ def test_rejected_and_foreign_messages_become_dead_letters(shop, pool):
     shop.app.tasks["reject"].delay(requeue=True)
     with hqueue_sdk.connect(shop.broker.url) as client:
         client.queue("celery").put("step", "[]")
+        client.queue("celery").put("step", '{"body": "", "headers": ["task"], "properties": {"delivery_info": {}}}')
         client.queue("celery.control").put("celery.pidbox", "[]")
     wait_until_consumed(shop.broker, "celery")
     assert sorted(shop.begun()) == ["redelivered=False", "redelivered=False", "redelivered=True"]
-    assert sorted(each["topic"] for each in rows(shop.broker, "dlq", "list", "celery", "celery")) == ["reject", "reject", "step"]
+    assert sorted(each["topic"] for each in rows(shop.broker, "dlq", "list", "celery", "celery")) == ["reject", "reject", "step", "step"]
     shop.wait_for_pong()
 
 

@@ -63,9 +63,9 @@ def task_id(message: Message) -> str | None:
     return str(fields["id"]) if "id" in fields else None
 
 
-def seconds_until_due(message: Message, headers: dict[str, Any]) -> float:
+def seconds_until_due(message: Message, headers: object) -> float:
     """Uses this machine's clock, as Celery does. The decoded message's `headers` save a second parse, except in version 1 of the protocol."""
-    fields = headers if "task" in headers else _stored_fields(message)
+    fields = headers if isinstance(headers, dict) and "task" in headers else _stored_fields(message)
     due = _due(fields.get("eta"))
     return 0 if due is None else due.timestamp() - time.time()
 
@@ -83,7 +83,7 @@ def revoked_by(command: dict[str, Any]) -> list[str]:
 
 def _stored_fields(message: Message) -> dict[str, Any]:
     try:
-        return _task_fields(json.loads(message.value))
+        return dict(_task_fields(json.loads(message.value)))
     except (KeyError, TypeError, ValueError):
         return {}
 
