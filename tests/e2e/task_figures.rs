@@ -1,5 +1,7 @@
 //! The figures by task and the workers, in the status, the metrics and the history.
 
+use std::time::Instant;
+
 use hqueue_protocol::generated::{TConsumerFrame, TPushFailure, TPushResult};
 use hqueue_tests::http::{Http, text};
 use hqueue_tests::stream::Stream;
@@ -125,6 +127,19 @@ fn a_worker_stays_full_while_a_cancelled_job_hangs() {
     worker.write(&TConsumerFrame::new(None, None, None, 256, None));
     work(&mut worker, 1);
     expect(&broker, "workers", &["slots", "running", "tasks", "full_seconds"], json!([[1, 0, ["a"], null]]));
+}
+
+#[test]
+fn a_new_job_behind_a_backlog_has_its_own_age() {
+    let broker = start("tasks", &[]);
+    let age = |task: &str| broker.metrics().sum("hqueue_task_ready_age_seconds", &[&format!("topic=\"{task}\"")]);
+    put(&broker, 0, &["slow"; 3]);
+    wait("the backlog ages", PATIENCE, || age("slow") > 2.0);
+    let stored = Instant::now();
+    put(&broker, 0, &["quick"]);
+    wait("the new job is counted", PATIENCE, || age("quick") > 0.0);
+    // The margin covers the rounding of ids to milliseconds.
+    assert!(age("quick") < stored.elapsed().as_secs_f64() + 0.5);
 }
 
 #[test]

@@ -20,6 +20,8 @@ pub struct Workload {
     pub running: u64,
     /// When the oldest ready message became due.
     pub due_ms: Option<i64>,
+    /// No ready message whose task is unknown became due before this.
+    pub other_due_ms: Option<i64>,
     /// No unread message can be sent before one that is waiting.
     pub holds_unread: bool,
     /// When that last ended.
@@ -67,10 +69,15 @@ impl Workload {
             let task = lane.topic_id().filter(|_| of_task > 0).map(|topic| workload.tasks.entry(topic).or_default());
             if lane.backlog.count() > running && !waits(lanes, lane, time) && !is_throttled(lane.topic_id(), lane.class) {
                 let due_ms = lane.backlog.first_from(sent_to).map(|next| lane.wait_end.due_ms(next, origin_ms));
+                let ready = lane.backlog.count() - running;
+                let has_others = task.is_none() || ready > of_task;
                 if let Some(task) = task {
                     task.add_ready(of_task, due_ms);
                 }
-                workload.add_ready(lane.backlog.count() - running, due_ms);
+                if has_others {
+                    workload.note_others(due_ms);
+                }
+                workload.add_ready(ready, due_ms);
             } else if let Some(task) = task {
                 task.waiting += of_task;
             }
@@ -83,6 +90,8 @@ impl Workload {
                 if let Some(topic) = topic {
                     workload.tasks.entry(*topic).or_default().add_ready(times.messages(), times.earliest_ms());
                 }
+                // A stored lane is counted toward its first task, but can have jobs of others.
+                workload.note_others(times.earliest_ms());
             }
         }
         let barrier = barrier(room);
@@ -105,6 +114,10 @@ impl Workload {
                 self.other_calls.extend(call.parts.first().map(|(first, _)| (id_of(*first), call.messages())));
             }
         }
+    }
+
+    fn note_others(&mut self, due_ms: Option<i64>) {
+        self.other_due_ms = self.other_due_ms.into_iter().chain(due_ms).min();
     }
 
     pub fn add_ready(&mut self, messages: u64, due_ms: Option<i64>) {

@@ -84,6 +84,19 @@ fn a_pause_applies_to_the_stored_lanes_of_its_topic() {
 }
 
 #[test]
+fn only_jobs_behind_another_task_have_an_age_without_a_task() {
+    for (keys, is_mixed) in [([0, 1], false), ([0, 0], true)] {
+        let mut model = Model::new(8);
+        model.task_of = |number| u8::from(number == 1);
+        model.workers.set(&[(&[2], 4)]);
+        model.put(keys);
+        model.run(100);
+        let workload = model.workload();
+        assert_eq!((workload.ready, workload.other_due_ms), (2, workload.due_ms.filter(|_| is_mixed)));
+    }
+}
+
+#[test]
 fn the_messages_after_a_deferred_one_stay_young_once_it_is_finished() {
     let workload = |fixture: &Fixture| fixture.delivery.details().workload(fixture.now, fixture.disk.wall_ms(fixture.now));
     for ordering in [Ordering::Partition, Ordering::Key] {

@@ -12,21 +12,36 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
 use crate::subscription::report::MAX_TASK_ROWS;
+use crate::time::Moment;
 
-/// A task, or `None` for those without a row, and its unfinished jobs.
-pub(super) type TaskTotal = (Option<Arc<Topic>>, u64);
+#[derive(Clone, Debug)]
+pub(super) struct TaskTotal {
+    /// `None` for the tasks that have no row.
+    pub(super) topic: Option<Arc<Topic>>,
+    pub(super) unfinished: u64,
+    /// None of these jobs was stored before this.
+    pub(super) since: Option<Moment>,
+}
 
 /// After a count, the next one waits this many times as long, so that steady expiry costs 2% of a core at most.
 const REST_FACTOR: u32 = 50;
 
 #[derive(Debug)]
 pub(super) struct TaskCounts {
-    /// A number is negative while a job has ended that the count has yet to reach.
-    tasks: BTreeMap<Option<TopicId>, (Option<Arc<Topic>>, i64)>,
+    tasks: BTreeMap<Option<TopicId>, Row>,
     counted_to: MessageId,
     /// The counted jobs that delivery has not read.
     unread: u64,
     stage: Stage,
+}
+
+#[derive(Debug, Default)]
+struct Row {
+    topic: Option<Arc<Topic>>,
+    /// Negative while a job has ended that the count has yet to reach.
+    jobs: i64,
+    /// When the oldest job was stored that has been added since the task had none.
+    since: Option<Moment>,
 }
 
 #[derive(Debug)]
@@ -53,7 +68,7 @@ impl TaskCounts {
 
     /// Whether to count again, if delivery has read this many unfinished jobs.
     pub(super) fn is_outdated(&self, unfinished: u64) -> bool {
-        let sum: u64 = self.tasks.values().map(|(_, jobs)| jobs.unsigned_abs()).sum();
+        let sum: u64 = self.tasks.values().map(|row| row.jobs.unsigned_abs()).sum();
         matches!(self.stage, Stage::Counted { rests_until } if rests_until <= Instant::now()) && sum != unfinished + self.unread
     }
 
@@ -61,32 +76,38 @@ impl TaskCounts {
         if let Stage::Counting { earlier, .. } = &self.stage {
             return earlier.clone();
         }
-        let unfinished = self.tasks.values().filter(|(_, jobs)| *jobs > 0);
-        Some(unfinished.map(|(topic, jobs)| (topic.clone(), jobs.unsigned_abs())).collect())
+        let total = |row: &Row| TaskTotal { topic: row.topic.clone(), unfinished: row.jobs.unsigned_abs(), since: row.since };
+        Some(self.tasks.values().filter(|row| row.jobs > 0).map(total).collect())
     }
 
-    pub(super) fn add(&mut self, name: &[u8], jobs: u64) {
-        let row = self.row_of(TopicId::of(name));
-        let (topic, count) = self.tasks.entry(row).or_default();
-        if topic.is_none() {
-            *topic = row.map(|_| Topic::new(name));
+    /// Adds jobs that have the id `first` or later ones.
+    pub(super) fn add(&mut self, name: &[u8], jobs: u64, first: MessageId) {
+        let task = self.row_of(TopicId::of(name));
+        let row = self.tasks.entry(task).or_default();
+        if row.topic.is_none() {
+            row.topic = task.map(|_| Topic::new(name));
         }
-        *count = count.saturating_add_unsigned(jobs);
+        // During a count, a row can be zero although its task has jobs.
+        if row.jobs == 0 && matches!(self.stage, Stage::Counted { .. }) {
+            row.since = None;
+        }
+        row.since = row.since.into_iter().chain([Moment(first.timestamp)]).min();
+        row.jobs = row.jobs.saturating_add_unsigned(jobs);
     }
 
     pub(super) fn remove(&mut self, task: TopicId, jobs: u64) {
-        let (_, count) = self.tasks.entry(self.row_of(task)).or_default();
-        *count = count.saturating_sub_unsigned(jobs);
+        let row = self.tasks.entry(self.row_of(task)).or_default();
+        row.jobs = row.jobs.saturating_sub_unsigned(jobs);
     }
 
     /// Adds the jobs after this id, and returns their number.
     pub(super) fn add_after(&mut self, after: MessageId, slices: &[StoredSlice]) -> u64 {
         let messages = slices.iter().filter(|slice| slice.last > after).flat_map(StoredSlice::messages).flatten();
-        let mut topics = messages.filter(|message| message.id > after).map(|message| message.topic).peekable();
+        let mut messages = messages.filter(|message| message.id > after).map(|message| (message.id, message.topic)).peekable();
         let mut added = 0;
-        while let Some(topic) = topics.next() {
-            let jobs = 1 + std::iter::from_fn(|| topics.next_if_eq(&topic)).count() as u64;
-            self.add(topic, jobs);
+        while let Some((first, topic)) = messages.next() {
+            let jobs = 1 + std::iter::from_fn(|| messages.next_if(|(_, next)| *next == topic)).count() as u64;
+            self.add(topic, jobs, first);
             added += jobs;
         }
         added
@@ -114,5 +135,28 @@ impl TaskCounts {
 
     fn row_of(&self, task: TopicId) -> Option<TopicId> {
         Some(task).filter(|_| self.tasks.len() < MAX_TASK_ROWS || self.tasks.contains_key(&Some(task)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_is_as_old_as_its_first_job_since_it_had_none() {
+        let id = |timestamp| MessageId { timestamp, sequence: 0 };
+        let since = |counts: &TaskCounts| counts.totals().unwrap()[0].since;
+        let task = TopicId::of(b"mail");
+        let mut counts = TaskCounts::new(id(20), None);
+        counts.add(b"mail", 1, id(10));
+        // This job ends before the count reaches it.
+        counts.remove(task, 1);
+        counts.add(b"mail", 1, id(20));
+        counts.finish_count();
+        counts.add(b"mail", 1, id(30));
+        assert_eq!(since(&counts), Some(Moment(10)));
+        counts.remove(task, 2);
+        counts.add(b"mail", 1, id(40));
+        assert_eq!(since(&counts), Some(Moment(40)));
     }
 }

@@ -33,6 +33,8 @@ pub(super) struct Basis {
     pub(super) lag: u64,
     pub(super) waiting: u64,
     pub(super) due: Option<Moment>,
+    /// No ready job that `known` leaves out became due before this.
+    pub(super) other_due: Moment,
     pub(super) known: BTreeMap<TopicId, TaskLoad>,
     pub(super) paused: Vec<TopicId>,
 }
@@ -97,7 +99,7 @@ async fn count_read(worker: &Arc<impl Host>) -> Option<()> {
     let mut state = worker.lock();
     let counts = state.task_counts.as_mut()?;
     for (topic, jobs) in inventory.take_counts() {
-        counts.add(&topic.name, jobs);
+        counts.add(&topic.name, jobs, MessageId::MIN);
     }
     counts.finish_count();
     Some(())
@@ -125,9 +127,9 @@ impl Basis {
 
     pub(super) fn divide(&self, totals: Vec<TaskTotal>) -> Vec<TaskWorkload> {
         // The totals may still have jobs that have expired.
-        let unfinished = apportion(self.lag, totals.iter().map(|(_, jobs)| *jobs).collect());
+        let unfinished = apportion(self.lag, totals.iter().map(|total| total.unfinished).collect());
         let (mut tasks, mut unknown): (Vec<_>, Vec<_>) =
-            totals.into_iter().zip(unfinished).map(|((topic, _), jobs)| self.of_task(topic, jobs)).unzip();
+            totals.into_iter().zip(unfinished).map(|(total, jobs)| self.of_task(total, jobs)).unzip();
         // Memory has some of the stored lanes that wait, so their tasks are the most likely to have the others.
         for least_waiting in [1, 0] {
             let left = self.waiting.saturating_sub(tasks.iter().map(|task| task.waiting).sum());
@@ -146,14 +148,15 @@ impl Basis {
     }
 
     /// What is known about a task, and the number of its other jobs.
-    fn of_task(&self, topic: Option<Arc<Topic>>, jobs: u64) -> (TaskWorkload, u64) {
+    fn of_task(&self, TaskTotal { topic, since, .. }: TaskTotal, jobs: u64) -> (TaskWorkload, u64) {
         let id = topic.as_ref().map(|topic| topic.id);
         let known = id.and_then(|id| self.known.get(&id)).copied().unwrap_or_default();
         let running = known.running.min(jobs);
         let has_none_ready = self.due.is_none() || id.is_some_and(|id| self.paused.contains(&id));
         let waiting = if has_none_ready { jobs - running } else { known.waiting.min(jobs - running) };
         let ready = known.ready.min(jobs - running - waiting);
-        (TaskWorkload { topic, ready, running, waiting, due: known.due_ms.map(Moment) }, jobs - running - waiting - ready)
+        let due = known.due_ms.map(Moment).or(since.max(Some(self.other_due)));
+        (TaskWorkload { topic, ready, running, waiting, due }, jobs - running - waiting - ready)
     }
 }
 
@@ -174,16 +177,31 @@ fn apportion(total: u64, mut limits: Vec<u64>) -> Vec<u64> {
 mod tests {
     use super::*;
 
+    fn total(name: &str, unfinished: u64, since: i64) -> TaskTotal {
+        TaskTotal { topic: Some(Topic::new(name.as_bytes())), unfinished, since: Some(Moment(since)) }
+    }
+
+    #[test]
+    fn an_unread_job_does_not_get_the_age_of_another_task() {
+        let mut slow = TaskLoad::default();
+        slow.ready = 3;
+        slow.due_ms = Some(5);
+        let known = [(TopicId::of(b"slow"), slow)].into();
+        let basis = Basis { lag: 5, waiting: 0, due: Some(Moment(5)), other_due: Moment(50), known, paused: Vec::new() };
+        let tasks = basis.divide(vec![total("slow", 3, 1), total("steady", 1, 1), total("rare", 1, 70)]);
+        assert_eq!(tasks.iter().map(|task| task.due).collect::<Vec<_>>(), [5, 50, 70].map(|due| Some(Moment(due))));
+    }
+
     #[test]
     fn stored_waits_belong_to_the_task_that_has_waits_in_memory() {
         let mut failing = TaskLoad::default();
         failing.waiting = 3;
         failing.running = 1;
         let known = [(TopicId::of(b"failing"), failing)].into();
-        let basis = Basis { lag: 1650, waiting: 649, due: Some(Moment(5)), known, paused: vec![TopicId::of(b"paused")] };
-        let totals =
-            [("flood", 1000), ("failing", 600), ("paused", 50)].map(|(name, jobs)| (Some(Topic::new(name.as_bytes())), jobs));
-        let tasks: Vec<_> = basis.divide(totals.into()).iter().map(|task| (task.ready, task.running, task.waiting)).collect();
+        let paused = vec![TopicId::of(b"paused")];
+        let basis = Basis { lag: 1650, waiting: 649, due: Some(Moment(5)), other_due: Moment(5), known, paused };
+        let totals = vec![total("flood", 1000, 5), total("failing", 600, 5), total("paused", 50, 5)];
+        let tasks: Vec<_> = basis.divide(totals).iter().map(|task| (task.ready, task.running, task.waiting)).collect();
         assert_eq!(tasks, [(1000, 0, 0), (0, 1, 599), (0, 0, 50)]);
     }
 

@@ -62,12 +62,14 @@ impl Workload {
             let totals = state.task_counts.as_deref().map_or(is_caught_up.then(Vec::new), TaskCounts::totals);
             (report, state.delivery.details().workload(Instant::now(), Moment::now().0), totals)
         };
+        let read_to_ms = report.read_position.id.timestamp;
         let mut workload = Self::without_tasks(worker, report, &mut known, lag, oldest, max_inspected).await;
         workload.lacks_tasks = totals.is_none();
         if let Some(totals) = totals.filter(|totals| !totals.is_empty()) {
             let paused = worker.context.options().paused_topics().map(TopicId::of).collect();
             let waiting = lag - workload.ready - workload.running;
-            let mut basis = Basis { lag, waiting, due: workload.due, known: known.tasks, paused };
+            let other_due = Moment(known.other_due_ms.map_or(read_to_ms, |due_ms| due_ms.min(read_to_ms)));
+            let mut basis = Basis { lag, waiting, due: workload.due, other_due, known: known.tasks, paused };
             Box::pin(basis.add_calls(worker, known.other_calls)).await;
             workload.add_tasks(basis.divide(totals));
         }
