@@ -273,7 +273,11 @@ struct TRunningJob {
   /** How long the worker has held them. This counts towards max-run-time. */
   4: i64 runningMs,
   /** As in the original TPush. */
-  5: i32 attempt
+  5: i32 attempt,
+  /** As in the original TPush. A run that has ended does not count if its messages were replayed after that push. */
+  6: optional i64 epoch,
+  /** The run has already ended, and its result follows. */
+  7: optional bool ended
 }
 
 /** Results that a worker sent on a stream that has ended, and that the broker may not have received or stored. */

@@ -18,6 +18,7 @@ mod passed;
 pub mod paths;
 mod paused_topics;
 mod progress;
+mod pushes;
 mod queue;
 mod rate;
 mod record;

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
 
+use crate::pushes::{Lineages, format_held, parse_held, parse_jobs};
 use crate::record::from_json;
 use crate::skip::{PendingSkip, SkipFields};
 use crate::{Checkpoint, Selection};
@@ -36,6 +37,8 @@ pub struct Progress {
     pub has_workers: bool,
     /// The messages that workers are running, by the hash of the worker's id. An empty list stands for any of the partition's messages.
     pub jobs: BTreeMap<u64, Vec<MessageId>>,
+    /// For workers whose list in `jobs` is empty: the messages of their pushes, in ascending order. Not all of them need have started.
+    pub held: BTreeMap<u64, Vec<MessageId>>,
     /// The token of the subscriber's record of waiting messages, which the message store has. Only [`from_node`](Self::from_node) sets it.
     pub record: Option<u64>,
     /// The node names a record, but was written by hand since. Only [`from_node`](Self::from_node) sets it.
@@ -49,6 +52,9 @@ pub struct Progress {
     pub selected: Option<Selection>,
     /// Which results of workers count for this progress. Only [`from_node`](Self::from_node) sets it.
     pub epoch: Option<StoredEpoch>,
+    /// By the upper half of an earlier epoch: the id up to which its pushes have not been replayed.
+    /// Only [`from_node`](Self::from_node) sets it.
+    pub lineages: BTreeMap<u32, MessageId>,
     /// The unfinished messages up to this one may have run without a known result.
     pub started_to: Option<MessageId>,
     pub skips: Vec<PendingSkip>,
@@ -129,6 +135,8 @@ struct Fields {
     workers: Option<bool>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     jobs: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    held: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     record: Option<Record>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -143,6 +151,8 @@ struct Fields {
     epoch: Option<Record>,
     #[serde(skip_serializing_if = "Option::is_none")]
     epoch_to: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lineages: Option<Lineages>,
     #[serde(skip_serializing_if = "Option::is_none")]
     started_to: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -190,12 +200,16 @@ struct Finished {
 }
 
 impl Progress {
-    /// The payload of a checkpoint node, and whether it is complete. To stay within `max_bytes`, it omits the last ranges.
+    /// The payload of a checkpoint node, and whether it is complete. To stay within `max_bytes`, it omits `held` and then the last ranges.
     #[must_use]
     pub fn to_payload(&self, checkpoint: Checkpoint, max_bytes: usize) -> (Vec<u8>, bool) {
         let mut ranges = self.finished.len();
+        let mut held: BTreeMap<_, _> = self.held.iter().map(|(worker, ids)| (format!("{worker:x}"), format_held(ids))).collect();
         loop {
+            let has_held = !held.is_empty();
             let fields = Fields {
+                held: std::mem::take(&mut held),
+                lineages: Lineages::new(&self.lineages, checkpoint),
                 dead_in_a_row: Some(self.dead_in_a_row).filter(|n| *n > 0),
                 dead_by_task: self.dead_by_task.iter().map(|(task, dead)| (format!("{task:x}"), *dead)).collect(),
                 workers: self.has_workers.then_some(true),
@@ -216,6 +230,9 @@ impl Progress {
                 finished: self.first(ranges, checkpoint.id),
             };
             let payload = checkpoint.to_payload_with(fields);
+            if payload.len() > max_bytes && has_held {
+                continue;
+            }
             if payload.len() <= max_bytes || ranges == 0 {
                 return (payload, ranges == self.finished.len());
             }
@@ -237,6 +254,7 @@ impl Progress {
                 .collect(),
             has_workers: fields.workers == Some(true),
             jobs: fields.jobs.iter().filter_map(|(worker, ids)| parse_jobs(worker, ids)).collect(),
+            held: fields.held.iter().filter_map(|(worker, ids)| parse_held(worker, ids)).collect(),
             discards: fields.discarded.unwrap_or_default(),
             replayed: fields.replayed,
             skips: fields.skips.iter().filter_map(SkipFields::parse).collect(),
@@ -255,6 +273,7 @@ impl Progress {
         let record = fields.record.filter(|record| record.version == checkpoint.version);
         Self {
             epoch,
+            lineages: fields.lineages.and_then(|lineages| lineages.parse(checkpoint)).unwrap_or_default(),
             has_void_record: has_record && record.is_none(),
             record: record.and_then(|record| record.token_at(checkpoint)),
             former_calls: fields.calls.map(|calls| calls.token_at(checkpoint).unwrap_or(0)),
@@ -310,11 +329,6 @@ impl Finished {
         let is_matched = valid == progress.backlogs.len() && (valid == 0 || valid == progress.unfinished_keys.len());
         (is_sorted && is_matched && self.after == checkpoint.to_string()).then_some(progress)
     }
-}
-
-fn parse_jobs(worker: &str, ids: &str) -> Option<(u64, Vec<MessageId>)> {
-    let ids = ids.split_whitespace().map(|id| id.parse().ok()).collect::<Option<_>>()?;
-    Some((u64::from_str_radix(worker, 16).ok()?, ids))
 }
 
 fn join(words: impl Iterator<Item = String>) -> String {

@@ -68,7 +68,7 @@ fn failed(push: &TPush, id: Id, attempt: i32) -> TFinishedJobs {
 
 /// Names a job on a new stream, and answers it with a success.
 fn finish_named(broker: &Broker, id: Id, finished: Vec<TFinishedJobs>) -> Stream {
-    let mut worker = attach(broker, finished, vec![TRunningJob::new(-1, 0, vec![id.into()], 0, 1)]);
+    let mut worker = attach(broker, finished, vec![TRunningJob::new(-1, 0, vec![id.into()], 0, 1, None, None)]);
     worker.write(&TConsumerFrame::new(vec![TPushResult::new(-1, 1, None, None, None, None, None, None)], None, None, None, None));
     worker
 }
@@ -149,12 +149,52 @@ fn failures_on_lost_streams_use_up_the_attempts() {
 }
 
 #[test]
-fn a_job_in_the_middle_of_a_first_push_proves_that_the_earlier_ones_have_finished() {
+fn a_job_in_the_middle_of_a_first_push_says_nothing_about_the_earlier_ones() {
     let (broker, _) = start("4");
     let mut worker = attach(&broker, vec![], vec![]);
     let sent = ids(&push_of_four(&mut worker));
     let mut worker = finish_named(&broker, sent[2], vec![]);
-    assert_eq!(ids(&next_push(&mut worker))[0], sent[3]);
+    assert_eq!(ids(&next_push(&mut worker))[0], sent[0]);
+}
+
+/// Names a successful run of this push on a new stream. It began a minute ago, and has either ended or is about to.
+fn name_old_run(broker: &Broker, push: &TPush, has_ended: bool) -> Stream {
+    let job = TRunningJob::new(-1, 0, vec![ids(push)[0].into()], 60_000, 1, push.epoch, has_ended);
+    let mut worker = attach(broker, vec![], vec![job]);
+    worker.write(&TConsumerFrame::new(vec![TPushResult::new(-1, 1, None, None, None, None, None, None)], None, None, None, None));
+    worker
+}
+
+#[test]
+fn an_ended_run_counts_after_a_backup_but_not_against_a_replay() {
+    for (command, has_ended, next) in [("backup", true, 1), ("resume", true, 1), ("seek", true, 0), ("seek", false, 1)] {
+        let (mut broker, backlog) = start("1");
+        let mut worker = attach(&broker, vec![], vec![]);
+        let push = next_push(&mut worker);
+        let copy = tempfile::tempdir().unwrap();
+        match command {
+            "backup" => broker.run(&[command, copy.path().to_str().unwrap()]).text(),
+            "resume" => broker.run(&[command, "q", "s"]).text(),
+            _ => broker.run(&[command, "q", "s", "earliest"]).text(),
+        };
+        broker.stop();
+        broker.restart();
+        let mut worker = name_old_run(&broker, &push, has_ended);
+        assert_eq!(ids(&next_push(&mut worker)), [backlog[next]], "{command}, ended: {has_ended}");
+    }
+}
+
+#[test]
+fn an_ended_run_is_not_the_result_of_a_later_push_that_was_lost() {
+    let (broker, backlog) = start("1");
+    let mut worker = attach(&broker, vec![], vec![]);
+    let push = next_push(&mut worker);
+    worker.answer(&push);
+    let second = next_push(&mut worker);
+    broker.run(&["seek", "q", "s", "earliest"]).text();
+    worker.answer(&second);
+    assert_eq!(ids(&next_push(&mut worker)), [backlog[0]]);
+    assert_eq!(ids(&next_push(&mut name_old_run(&broker, &push, true))), [backlog[0]]);
 }
 
 #[test]

@@ -106,7 +106,7 @@ fn a_job_keeps_its_age_and_topic_across_a_restart() {
     let id = run(&broker, &mut worker, "report", "a").messages.unwrap().remove(0).id.unwrap();
     broker.kill();
     broker.restart();
-    let mut worker = attach(&broker, vec![TRunningJob::new(-1, 0, vec![id], 600_000, 1)]);
+    let mut worker = attach(&broker, vec![TRunningJob::new(-1, 0, vec![id], 600_000, 1, None, None)]);
     wait("its age is listed", PATIENCE, || jobs(&broker, "running", &["running_ms"])[0][0].as_i64() >= Some(600_000));
     fail(&mut worker, Some(-1), TPushFailure::FAILED, None);
     wait("its failure has the topic", PATIENCE, || attempts(&broker, &["--topic", "report"]).len() == 1);

@@ -165,7 +165,7 @@ fn a_cancelled_push_holds_its_key_while_it_may_still_run() {
 fn a_job_that_is_not_adopted_holds_its_worker_while_it_may_still_run() {
     let broker = start("--keyless parallel");
     put(&broker, &["acme"]);
-    let running = Some(vec![TRunningJob::new(-1, 0, vec![TMessageID::new(1, 0)], 0, 1)]);
+    let running = Some(vec![TRunningJob::new(-1, 0, vec![TMessageID::new(1, 0)], 0, 1, None, None)]);
     let began = Instant::now();
     let mut stream = Stream::try_attach(&broker, "w", TRegistration { running, ..worker("s", "w") }).unwrap().0;
     take(&mut stream, 1);

@@ -9,8 +9,6 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Epoch(u64);
 
-const LINEAGE: u64 = u64::MAX << 32;
-
 impl Epoch {
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
@@ -30,8 +28,12 @@ impl Epoch {
         Self(self.0 ^ u64::from(random.u32(1..)))
     }
 
+    pub(crate) const fn lineage(self) -> u32 {
+        (self.0 >> 32) as u32
+    }
+
     /// An adopted job reports its result under the epoch of its push, of which only the lineage is known.
     pub const fn has_lineage_of(self, other: Self) -> bool {
-        self.0 & LINEAGE == other.0 & LINEAGE
+        self.lineage() == other.lineage()
     }
 }

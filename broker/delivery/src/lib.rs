@@ -118,6 +118,8 @@ pub use epoch::Epoch;
 pub use event::{Action, Demand, Event, Losses, Need, Start};
 pub use fail::skips::Swept;
 pub use fail::{Letter, MAX_OUTAGE_DELAY};
+#[cfg(any(test, feature = "checks"))]
+pub use lanes::MISCOUNTS_FAILURES;
 pub use lanes::{LANE_BYTES, Parallelism, Selection};
 pub use machine::Delivery;
 pub use phase::{Change, Phase};

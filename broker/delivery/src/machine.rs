@@ -426,6 +426,10 @@ impl Delivery {
         let mut progress = self.details().progress();
         progress.record = self.report().stored_token;
         self.hold.describe(&self.calls, self.floor.checkpoint().id, &mut progress);
+        if self.policy.ordering == Ordering::Partition {
+            // Every other message waits for a worker's push anyway.
+            progress.held.clear();
+        }
         progress
     }
 
@@ -454,8 +458,8 @@ impl Delivery {
     }
 
     /// Checks that the indexes and sums match the lanes, and that the checkpoint precedes all of them.
-    #[cfg(test)]
-    pub(crate) fn check(&self) -> Result<(), &'static str> {
+    #[cfg(any(test, feature = "checks"))]
+    pub fn check(&self) -> Result<(), &'static str> {
         self.lanes.check(ordinal(self.floor.checkpoint().id), self.cursor.mark().after)?;
         self.calls.check(&self.lanes, false)?;
         self.bodies.check()?;

@@ -171,16 +171,17 @@ async fn schedule(seed: u64, rule: LeaseRule, world: Arc<Mutex<World>>) {
 #[test]
 fn there_are_never_two_owners_and_nothing_acknowledged_is_unknown() {
     let (mut acknowledged, mut claims) = (0, 0_u64);
-    let seeds: Vec<_> = seeds(100).collect();
-    for seed in &seeds {
-        let world = run(*seed, LeaseRule::Safe);
+    let mut schedules = 0;
+    for seed in seeds(100) {
+        schedules += 1;
+        let world = run(seed, LeaseRule::Safe);
         assert!(world.violations.is_empty(), "HQUEUE_SEED={seed}: {:#?}", world.violations);
         acknowledged += world.acknowledged.len();
         claims += world.claims;
     }
-    println!("{} schedules: {acknowledged} acknowledged puts, {claims} claims", seeds.len());
+    println!("{schedules} schedules: {acknowledged} acknowledged puts, {claims} claims");
     // A simulation in which nothing happens shows nothing.
-    assert!(acknowledged > 50 * seeds.len() && claims > 2 * seeds.len() as u64, "{acknowledged} puts, {claims} claims");
+    assert!(acknowledged > 50 * schedules && claims > 2 * schedules as u64, "{acknowledged} puts, {claims} claims");
 }
 
 #[test]

@@ -76,7 +76,7 @@ mod worker;
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
 pub use digest::{Behind, Digest};
 #[cfg(test)]
-pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS};
+pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS, TRUSTS_NAMES};
 pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
 pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};

@@ -2008,16 +2008,22 @@ pub struct TRunningJob {
   pub running_ms: Option<i64>,
   /// As in the original TPush.
   pub attempt: Option<i32>,
+  /// As in the original TPush. A run that has ended does not count if its messages were replayed after that push.
+  pub epoch: Option<i64>,
+  /// The run has already ended, and its result follows.
+  pub ended: Option<bool>,
 }
 
 impl TRunningJob {
-  pub fn new<F1, F2, F3, F4, F5>(push_i_d: F1, partition_i_d: F2, ids: F3, running_ms: F4, attempt: F5) -> TRunningJob where F1: Into<Option<i64>>, F2: Into<Option<i16>>, F3: Into<Option<Vec<TMessageID>>>, F4: Into<Option<i64>>, F5: Into<Option<i32>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(push_i_d: F1, partition_i_d: F2, ids: F3, running_ms: F4, attempt: F5, epoch: F6, ended: F7) -> TRunningJob where F1: Into<Option<i64>>, F2: Into<Option<i16>>, F3: Into<Option<Vec<TMessageID>>>, F4: Into<Option<i64>>, F5: Into<Option<i32>>, F6: Into<Option<i64>>, F7: Into<Option<bool>> {
     TRunningJob {
       push_i_d: push_i_d.into(),
       partition_i_d: partition_i_d.into(),
       ids: ids.into(),
       running_ms: running_ms.into(),
       attempt: attempt.into(),
+      epoch: epoch.into(),
+      ended: ended.into(),
     }
   }
 }
@@ -2030,6 +2036,8 @@ impl TSerializable for TRunningJob {
     let mut f_3: Option<Vec<TMessageID>> = Some(Vec::new());
     let mut f_4: Option<i64> = Some(0);
     let mut f_5: Option<i32> = Some(0);
+    let mut f_6: Option<i64> = None;
+    let mut f_7: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2063,6 +2071,14 @@ impl TSerializable for TRunningJob {
           let val = i_prot.read_i32()?;
           f_5 = Some(val);
         },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_bool()?;
+          f_7 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2076,6 +2092,8 @@ impl TSerializable for TRunningJob {
       ids: f_3,
       running_ms: f_4,
       attempt: f_5,
+      epoch: f_6,
+      ended: f_7,
     };
     Ok(ret)
   }
@@ -2111,6 +2129,16 @@ impl TSerializable for TRunningJob {
       o_prot.write_i32(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.epoch {
+      o_prot.write_field_begin(&TFieldIdentifier::new("epoch", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.ended {
+      o_prot.write_field_begin(&TFieldIdentifier::new("ended", TType::Bool, 7))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2124,6 +2152,8 @@ impl Default for TRunningJob {
       ids: Some(Vec::new()),
       running_ms: Some(0),
       attempt: Some(0),
+      epoch: Some(0),
+      ended: Some(false),
     }
   }
 }

@@ -101,6 +101,8 @@ export const RUNNING_JOB_PARTITION_ID = 2;
 export const RUNNING_JOB_IDS = 3;
 export const RUNNING_JOB_RUNNING_MS = 4;
 export const RUNNING_JOB_ATTEMPT = 5;
+export const RUNNING_JOB_EPOCH = 6;
+export const RUNNING_JOB_ENDED = 7;
 
 // TFinishedJobs
 export const FINISHED_JOBS_PARTITION_ID = 1;

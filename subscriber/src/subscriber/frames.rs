@@ -182,7 +182,7 @@ pub(super) struct JobName {
 impl JobName {
     pub(super) fn to_wire(&self, id: i64) -> TRunningJob {
         let ids: Vec<_> = self.ids.iter().map(|id| TMessageID::new(id.timestamp, id.sequence)).collect();
-        TRunningJob::new(id, self.partition, ids, self.running_ms(), i32::try_from(self.attempt).unwrap_or(i32::MAX))
+        TRunningJob::new(id, self.partition, ids, self.running_ms(), i32::try_from(self.attempt).unwrap_or(i32::MAX), None, None)
     }
 
     pub(super) fn running_ms(&self) -> i64 {

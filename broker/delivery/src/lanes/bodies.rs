@@ -96,7 +96,7 @@ impl Bodies {
         }
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "checks"))]
     pub fn check(&self) -> Result<(), &'static str> {
         let sum: usize = self.slices.values().map(|(bytes, _)| bytes.len() + ENTRY_BYTES).sum();
         if sum == self.bytes { Ok(()) } else { Err("the size of the bodies is wrong") }

@@ -12,14 +12,16 @@ use super::naming::{Group, LaneId};
 use super::set::Lanes;
 use crate::call::CallId;
 use crate::call_table::CallTable;
-use crate::ids::{Mark, Ordinal};
+use crate::ids::{Mark, Ordinal, id_of};
 use crate::topic_runs::TopicRuns;
 
 /// A job that can outlast its call, so that the checkpoint has to list it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Job {
-    /// `None` for a batch.
+    /// `None` stands for all messages of its call, or for any message if it has no call.
     pub message: Option<MessageId>,
+    /// False if the worker has several messages in the push, and may not have started this one.
+    pub is_running: bool,
     pub worker: u64,
 }
 
@@ -83,6 +85,17 @@ impl CallState {
 impl OpenCall {
     pub fn messages(&self) -> u64 {
         self.parts.iter().map(|(first, end)| end - first).sum()
+    }
+
+    /// A job for each message that its worker has.
+    pub fn jobs(&self) -> SmallVec<[Job; 1]> {
+        let Some(job) = self.state.job() else { return SmallVec::new() };
+        let with = |id| Job { message: Some(id), ..job };
+        match &self.state {
+            _ if job.message.is_some() => [job].into(),
+            CallState::Ahead { ids, .. } => ids.iter().copied().map(with).collect(),
+            _ => self.parts.iter().flat_map(|(first, end)| *first..*end).map(id_of).map(with).collect(),
+        }
     }
 
     /// The id of the message that follows the first `count`, if there is one.
@@ -224,8 +237,8 @@ impl Calls {
         members.filter_map(|(id, to)| lanes.get(*id)?.backlog.mark_below(*to)).max().unwrap_or_default()
     }
 
-    pub fn jobs(&self) -> impl Iterator<Item = (CallId, Job)> {
-        self.tracked.values().chain(&self.obsolete).filter_map(|call| Some((call.id, call.state.job()?)))
+    pub fn jobs(&self) -> impl Iterator<Item = Job> {
+        self.tracked.values().chain(&self.obsolete).flat_map(OpenCall::jobs)
     }
 
     pub fn job_of(&self, id: CallId) -> Option<Job> {
@@ -274,7 +287,7 @@ impl Calls {
     }
 
     /// Checks that the ordinary or the redriven lanes in flight are exactly those of the calls.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "checks"))]
     pub fn check(&self, lanes: &Lanes, is_redelivery: bool) -> Result<(), &'static str> {
         let calls = self.tracked.values().filter(|call| call.is_redelivery == is_redelivery);
         let mut counts = std::collections::BTreeMap::new();

@@ -52,7 +52,7 @@ impl Files {
         self.lanes.contains(&(class, order, id))
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "checks"))]
     pub(super) fn len(&self) -> usize {
         self.lanes.len()
     }

@@ -238,7 +238,7 @@ impl Groups {
     }
 
     /// Checks that exactly these lanes are members, and that the fronts are filed. Returns how many of them are in `idle`.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "checks"))]
     pub(super) fn check(&self, mut members: Vec<Member>, idle: &Files) -> Result<usize, &'static str> {
         members.sort_unstable();
         if !self.members.iter().eq(&members) {

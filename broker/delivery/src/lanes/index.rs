@@ -13,7 +13,7 @@ use super::turns::Turn;
 use crate::ids::Ordinal;
 use crate::tasks::{Topic, TopicId};
 
-#[cfg(test)]
+#[cfg(any(test, feature = "checks"))]
 thread_local! {
     /// A planted fault: the first failure of a lane counts one message too many.
     pub static MISCOUNTS_FAILURES: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
@@ -229,14 +229,14 @@ impl Index {
         replace_in(&mut self.needing_pieces, old.needs_piece.then_some(id), new.needs_piece.then_some(id));
         replace_in(&mut self.needing_lookups, old.needs_lookup.then_some(id), new.needs_lookup.then_some(id));
         self.tally.replace(&old.tally, &new.tally);
-        #[cfg(test)]
+        #[cfg(any(test, feature = "checks"))]
         if new.tally.troubled > old.tally.troubled && MISCOUNTS_FAILURES.get() {
             self.tally.messages += 1;
         }
     }
 
     /// Checks that the index and the sums describe exactly these lanes.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "checks"))]
     pub(super) fn check<'a>(&self, lanes: impl Iterator<Item = (LaneId, &'a Lane)>) -> Result<(), &'static str> {
         let mut tally = Tally::default();
         let topics = self.topics.iter().map(|waiting| Some(waiting.topic.id));

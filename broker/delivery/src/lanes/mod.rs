@@ -49,7 +49,7 @@ pub use bodies::Bodies;
 pub use calls::{CallState, Calls, Job, OpenCall};
 pub use class::{Class, Classes, Rules, Timeline};
 pub use groups::{GroupEvent, Groups};
-#[cfg(test)]
+#[cfg(any(test, feature = "checks"))]
 pub use index::MISCOUNTS_FAILURES;
 pub use lane::{ENCODED_RUN_BYTES, GIVEN_UP, INLINE_RUNS, Kind, LANE_BYTES, Lane, MIN_BACKLOG, Stored};
 pub use line::{NextTurn, requeue_group};

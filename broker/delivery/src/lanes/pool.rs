@@ -111,7 +111,7 @@ impl Pool {
     }
 
     /// Checks that it has exactly these lanes.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "checks"))]
     pub(super) fn check(&self, mut lanes: Vec<(LaneId, Slot)>) -> Result<(), &'static str> {
         let members = lanes.extract_if(.., |(_, slot)| slot.is_member);
         let members: Vec<_> = members.map(|(id, slot)| super::groups::member(slot.class, slot.order, id)).collect();

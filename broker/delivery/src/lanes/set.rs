@@ -431,7 +431,7 @@ impl Lanes {
     }
 
     /// Checks the index, and that every lane lies between the checkpoint and the read position.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "checks"))]
     pub fn check(&self, checkpoint: Ordinal, read_to: Ordinal) -> Result<(), &'static str> {
         for (_, lane) in self.iter() {
             if lane.backlog.front().front().is_some_and(|run| run.first <= checkpoint) {

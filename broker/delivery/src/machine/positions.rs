@@ -117,7 +117,7 @@ impl Delivery {
     }
 
     pub(super) fn replay(&mut self, to: Checkpoint) {
-        self.hold.reposition(self.cursor.mark().after);
+        self.hold.reposition(to.id, self.cursor.mark().after);
         if to.id <= self.floor.checkpoint().id {
             self.restart(to);
         } else if replay::begin(to, &mut self.lanes, self.recorder.record_mut(), &mut self.cursor) {
@@ -126,7 +126,7 @@ impl Delivery {
     }
 
     pub(super) fn restart(&mut self, to: Checkpoint) {
-        self.hold.reposition(self.cursor.mark().after);
+        self.hold.reposition(to.id, self.cursor.mark().after);
         let rules =
             Rules { ordering: self.policy.ordering, sorting: self.policy.parallelism.sorting(), ..self.lanes.rules().afresh() };
         self.phase = Phase::Running;

@@ -114,7 +114,7 @@ impl Absent {
         Some(())
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "checks"))]
     pub fn check(&self) -> Result<(), &'static str> {
         let lanes: u64 = self.parts.values().map(|part| part.count).sum();
         let is_consistent = if lanes == 0 {

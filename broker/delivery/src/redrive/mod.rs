@@ -252,7 +252,7 @@ impl Redrives {
         }
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "checks"))]
     pub fn check(&self, ordinary: &Lanes, calls: &Calls) -> Result<(), &'static str> {
         self.lanes.check(0, Ordinal::MAX)?;
         calls.check(&self.lanes, true)?;

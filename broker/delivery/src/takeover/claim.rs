@@ -11,14 +11,16 @@ use super::job::RunningJob;
 use super::results::Results;
 use super::search::{Found, Scope, Search};
 use crate::choose::adoption::Unadopted;
+use crate::epoch::Epoch;
 use crate::phase::Phase;
 use crate::record::Query;
 
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Claim<'a> {
-    /// A worker is running these messages. `attempt` is that of their push, or 0.
-    Running { ids: &'a [MessageId], attempt: u32 },
+    /// A worker is running these messages. `attempt` is that of their push, or 0. If the run has already ended, `ended_in` is the epoch
+    /// of that push.
+    Running { ids: &'a [MessageId], attempt: u32, ended_in: Option<Epoch> },
     /// These results have to be applied. `running` are the messages of jobs that have yet to be claimed.
     Finished { results: &'a [Arc<Finished>], running: &'a [MessageId] },
 }
@@ -57,7 +59,9 @@ impl OpenClaim {
     pub fn handle(slot: &mut Option<Box<Self>>, event: ClaimEvent<'_>) {
         let open = |subject| Some(Box::new(Self { subject, search: None }));
         match (event, slot.as_deref_mut()) {
-            (ClaimEvent::Opened(Claim::Running { ids, attempt }), _) => *slot = open(Subject::Job(RunningJob::new(ids, attempt))),
+            (ClaimEvent::Opened(Claim::Running { ids, attempt, ended_in }), _) => {
+                *slot = open(Subject::Job(RunningJob::new(ids, attempt, ended_in)));
+            }
             (ClaimEvent::Opened(Claim::Finished { results, running }), _) => {
                 *slot = open(Subject::Results(Results::new(results, running)));
             }

@@ -3,7 +3,7 @@
 //! The checkpoint says whether there were workers, and lists their slow jobs. Once a consumer can reach the next owner, that sends nothing
 //! for [`JOB_GRACE`], which covers the jobs that were too new for the list. After that, only the listed jobs of absent workers wait.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hqueue_metadata::{Progress, StoredEpoch};
@@ -12,12 +12,14 @@ use tokio::time::Instant;
 
 use super::carried::Carried;
 use super::finished::{Finished, Proof};
+use super::lineages::Lineages;
+use super::listing::{self, Jobs};
 use crate::call::{CallId, Reply, Request};
 use crate::choose::adoption::Unadopted;
 use crate::ending::IdRanges;
 use crate::epoch::Epoch;
 use crate::ids::{Ordinal, id_of, ordinal};
-use crate::lanes::{CallState, Calls, Job};
+use crate::lanes::{CallState, Calls, Job, OpenCall};
 
 /// How long a responsive worker needs to report, after its stream broke or a partition got a new owner.
 pub const JOB_GRACE: Duration = Duration::from_secs(3);
@@ -29,13 +31,6 @@ const MAX_GRACE: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// An error that outlasts this is probably about the claimed messages alone, and no longer holds the others.
 const MAX_FAILING_TIME: Duration = Duration::from_secs(60);
-/// With a worker for each, this many jobs take 42 KB of the checkpoint's 60. Beyond that, only their workers are listed.
-const MAX_LISTED_JOBS: usize = 1000;
-/// A worker alone takes 22 bytes.
-const MAX_LISTED_WORKERS: usize = 2000;
-
-/// The messages that each worker runs. An empty list stands for any message.
-pub type Jobs = BTreeMap<u64, Vec<MessageId>>;
 
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -118,6 +113,7 @@ pub struct Hold {
     /// Jobs without a call, whose workers have yet to report.
     awaited: BTreeSet<Job>,
     carried: Carried,
+    lineages: Lineages,
     /// The token of a former owner's calls. It is 0 once a seek has made their results void.
     former: Option<u64>,
     /// The newest message that a former owner can have sent, or 0 if the checkpoint had passed it.
@@ -143,6 +139,7 @@ impl Hold {
             epoch: progress.has_workers.then(|| (Epoch::random(&mut random), EpochState::New)),
             awaited: BTreeSet::new(),
             carried: Carried::new(),
+            lineages: Lineages::new(progress.lineages.clone()),
             former: progress.former_calls,
             inherited_to: last.map_or(0, ordinal),
             started_to: progress.started_to.map_or(0, ordinal),
@@ -152,19 +149,20 @@ impl Hold {
             revision: progress.has_workers.into(),
             random,
         };
+        // Later ids may belong to other messages, if the log has lost its end.
+        hold.lineages.end_at(last.unwrap_or(MessageId::MIN));
         if progress.has_void_record {
             hold.lose_record();
         }
         let Some(last) = last.filter(|_| progress.has_workers) else { return hold };
         hold.wait = Wait::Due;
         hold.started_to = ordinal(last);
-        for (&worker, ids) in &progress.jobs {
-            hold.awaited.extend(ids.iter().map(|id| Job { worker, message: Some(*id) }));
-            hold.awaited.extend(ids.is_empty().then_some(Job { worker, message: None }));
-        }
+        hold.awaited = listing::read(progress);
         if let Some(stored) = progress.epoch {
             let last = stored.last.map_or(last, |earlier| earlier.min(last));
-            hold.epoch = Some((Epoch::from_bits(stored.token), EpochState::Inherited(last)));
+            let epoch = Epoch::from_bits(stored.token);
+            hold.epoch = Some((epoch, EpochState::Inherited(last)));
+            hold.lineages.note_push(epoch, last);
         }
         hold
     }
@@ -179,13 +177,15 @@ impl Hold {
                     *until = (at + QUIET_TIME).min(*began + MAX_GRACE).max(*until);
                 }
             }
-            HoldEvent::Running { call, worker, message } => calls.set_job(call, worker.map(|worker| Job { worker, message })),
+            HoldEvent::Running { call, worker, message } => {
+                calls.set_job(call, worker.map(|worker| Job { worker, message, is_running: message.is_some() }));
+            }
             HoldEvent::Ahead { call, ids } => self.note_ahead(calls, call, ids),
             HoldEvent::InDoubt(call) => self.note_doubt(calls, call),
             HoldEvent::Released(call) => {
                 self.wait = Wait::Due;
                 self.is_repositioned |= call <= obsolete_to;
-                self.awaited.extend(calls.job_of(call));
+                self.awaited.extend(calls.find(call).into_iter().flat_map(OpenCall::jobs));
                 self.note_doubt(calls, call);
             }
             HoldEvent::FormerCalls(token) => {
@@ -251,7 +251,7 @@ impl Hold {
             (Wait::Grace { .. }, _) => {
                 self.wait = Wait::None;
                 self.collecting = Collecting::Results;
-                Some(Recovery::Collect(by_worker(&self.awaited, true)))
+                Some(Recovery::Collect(listing::by_worker(&self.awaited)))
             }
             (_, Some((epoch, EpochState::Needed))) => Some(Recovery::Store(epoch)),
             _ => None,
@@ -283,6 +283,14 @@ impl Hold {
     pub(crate) fn on_send(&mut self, request: &mut Request, first: MessageId) {
         self.is_repeating |= !request.is_redelivery && ordinal(first) <= self.started_to;
         self.stamp(request, first);
+        if let Some((epoch, slice)) = request.epoch.zip(request.slices.last()) {
+            self.lineages.note_push(epoch, slice.last);
+        }
+    }
+
+    /// Whether this message may have been replayed since a push of this epoch. A run of that push that has ended then does not count.
+    pub fn may_have_replayed(&self, id: MessageId, since: Epoch) -> bool {
+        !self.lineages.covers(since, id)
     }
 
     /// Whether a worker or a former owner may yet report that this message is running or finished.
@@ -292,7 +300,8 @@ impl Hold {
 
     /// Whether this job was running when the partition was taken over, and its worker has yet to report.
     pub fn lists(&self, id: MessageId) -> bool {
-        self.awaited.iter().any(|job| job.message == Some(id))
+        let job = Job { message: Some(id), is_running: true, worker: 0 };
+        self.awaited.range(job..=Job { worker: u64::MAX, ..job }).next().is_some()
     }
 
     /// Whether a job has missed the grace period, so that an earlier message of its key may have run again after it.
@@ -307,8 +316,9 @@ impl Hold {
         request.epoch = self.epoch.filter(|_| !request.is_redelivery).map(|(epoch, _)| epoch);
     }
 
-    /// Messages up to this one are going to be delivered again, whatever their results were.
-    pub(crate) fn reposition(&mut self, read_to: Ordinal) {
+    /// The messages between these two are going to be delivered again, whatever their results were.
+    pub(crate) fn reposition(&mut self, after: MessageId, read_to: Ordinal) {
+        self.lineages.end_at(after);
         if self.former.is_some() {
             self.former = Some(0);
             self.revision += 1;
@@ -353,9 +363,7 @@ impl Hold {
         match (proof, self.epoch) {
             (Proof::Token(token), _) => token != 0 && self.former == Some(token),
             (Proof::Epoch(_), Some((_, EpochState::Inherited(last)))) if id > last => false,
-            (Proof::Epoch(reported), Some((epoch, _))) => {
-                reported == epoch || (reported.has_lineage_of(epoch) && self.is_awaited(id))
-            }
+            (Proof::Epoch(reported), Some((epoch, _))) => reported == epoch || (reported.has_lineage_of(epoch) && self.lists(id)),
             (Proof::Epoch(_), None) => false,
         }
     }
@@ -382,8 +390,8 @@ impl Hold {
     /// Adds what the next owner has to know to the checkpoint at this id.
     pub(crate) fn describe(&self, calls: &Calls, checkpoint: MessageId, progress: &mut Progress) {
         let without_calls = self.awaited.iter().chain(self.carried.jobs()).copied();
-        let jobs: BTreeSet<Job> = calls.jobs().map(|(_, job)| job).chain(without_calls).collect();
-        progress.jobs = by_worker(&jobs, jobs.len() <= MAX_LISTED_JOBS).into_iter().take(MAX_LISTED_WORKERS).collect();
+        listing::write(&calls.jobs().chain(without_calls).collect(), progress);
+        progress.lineages = self.lineages.to_store(checkpoint, self.epoch.map(|(epoch, _)| epoch));
         progress.has_workers = self.may_have_jobs();
         progress.former_calls = self.former;
         progress.started_to = (self.started_to > ordinal(checkpoint)).then(|| id_of(self.started_to));
@@ -407,6 +415,11 @@ impl Hold {
     pub fn awaits_results(&self) -> bool {
         let has_pushes = matches!(self.epoch, Some((_, EpochState::InUse | EpochState::Inherited(_))));
         has_pushes && (self.wait != Wait::None || self.collecting == Collecting::Results)
+    }
+
+    /// Whether workers are reporting, or their reports are being applied.
+    pub fn is_collecting(&self) -> bool {
+        matches!(self.wait, Wait::Grace { .. }) || self.collecting != Collecting::Nothing
     }
 
     pub fn awaits_jobs(&self) -> bool {
@@ -436,11 +449,6 @@ impl Hold {
         self.wait != Wait::None || self.collecting != Collecting::Nothing
     }
 
-    fn is_awaited(&self, id: MessageId) -> bool {
-        let message = Some(id);
-        self.awaited.range(Job { message, worker: 0 }..=Job { message, worker: u64::MAX }).next().is_some()
-    }
-
     fn note_doubt(&mut self, calls: &mut Calls, call: CallId) {
         let Some(call) = calls.get_mut(call).filter(|call| !call.is_redelivery) else { return };
         self.started_to = self.started_to.max(call.parts.last().map_or(0, |(_, end)| end - 1));
@@ -457,15 +465,4 @@ impl Hold {
             self.revision += 1;
         }
     }
-}
-
-fn by_worker(jobs: &BTreeSet<Job>, with_messages: bool) -> Jobs {
-    let mut listed = Jobs::new();
-    for job in jobs {
-        listed.entry(job.worker).or_default().extend(job.message);
-    }
-    for job in jobs.iter().filter(|job| job.message.is_none() || !with_messages) {
-        listed.insert(job.worker, Vec::new());
-    }
-    listed
 }

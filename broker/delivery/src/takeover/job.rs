@@ -8,6 +8,7 @@ use hqueue_protocol::stored::StoredSlice;
 use super::search::{Found, MAX_EVICTION_WAITS, Scope, Search, Step};
 use super::skipped::clear_way;
 use crate::choose::adoption::Unadopted;
+use crate::epoch::Epoch;
 use crate::ids::{id_of, ordinal};
 use crate::lanes::{Group, Lanes};
 
@@ -29,18 +30,22 @@ enum Guess {
 pub(super) struct RunningJob {
     ids: Vec<MessageId>,
     attempt: u32,
+    ended_in: Option<Epoch>,
     guess: Guess,
     eviction_waits: u32,
     pub(super) has_letter: Option<bool>,
 }
 
 impl RunningJob {
-    pub(super) fn new(ids: &[MessageId], attempt: u32) -> Self {
-        Self { ids: ids.to_vec(), attempt, guess: Guess::Next, eviction_waits: 0, has_letter: None }
+    pub(super) fn new(ids: &[MessageId], attempt: u32, ended_in: Option<Epoch>) -> Self {
+        Self { ids: ids.to_vec(), attempt, ended_in, guess: Guess::Next, eviction_waits: 0, has_letter: None }
     }
 
     pub(super) fn next(&mut self, scope: &mut Scope<'_>, search: &mut Search) -> Found {
         let Some(&last) = self.ids.last().filter(|_| self.ids.is_sorted_by(|a, b| a < b)) else { return NEVER };
+        if self.ended_in.is_some_and(|epoch| scope.hold.may_have_replayed(last, epoch)) {
+            return NEVER;
+        }
         let is_passed = ordinal(last) <= scope.checkpoint.after;
         loop {
             let (Ok(found) | Err(found)) = self.try_guess(scope, search, last);

@@ -16,13 +16,16 @@ mod claim;
 mod finished;
 mod hold;
 mod job;
+mod lineages;
+mod listing;
 mod results;
 mod search;
 mod skipped;
 
 pub use claim::{Claim, ClaimEvent, OpenClaim};
 pub use finished::{Applied, End, Finished, IdRun, Proof};
-pub use hold::{Hold, HoldEvent, JOB_GRACE, Jobs, Recovery};
+pub use hold::{Hold, HoldEvent, JOB_GRACE, Recovery};
+pub use listing::Jobs;
 pub use search::{Found, Scope};
 
 #[cfg(test)]

@@ -156,7 +156,7 @@ impl Disk {
         now: Instant,
     ) -> Result<CallId, Unadopted> {
         let Request { call, is_ahead, .. } =
-            self.claim(delivery, Claim::Running { ids: ids.leak(), attempt: 0 }, last, read, now)?.unwrap();
+            self.claim(delivery, Claim::Running { ids: ids.leak(), attempt: 0, ended_in: None }, last, read, now)?.unwrap();
         if is_ahead {
             let reply = Reply::Inconclusive;
             delivery

@@ -217,7 +217,9 @@ impl Owners {
     fn adopt(&mut self, worker: usize) {
         let is_attached = self.is_attached(worker);
         let Some(push) = self.workers[worker].push.as_mut().filter(|push| is_attached && push.call.is_none()) else { return };
-        if let Ok(Some(request)) = self.fixture.claim(Claim::Running { ids: vec![push.ids[0]].leak(), attempt: 1 }) {
+        if let Ok(Some(request)) =
+            self.fixture.claim(Claim::Running { ids: vec![push.ids[0]].leak(), attempt: 1, ended_in: None })
+        {
             push.call = Some(request.call);
             push.is_ahead = request.is_ahead;
             self.fixture.hold(HoldEvent::Running { call: request.call, worker: Some(worker as u64), message: Some(push.ids[0]) });

@@ -243,7 +243,7 @@ fn the_grace_period_lasts_while_workers_keep_returning() {
 }
 
 #[test]
-fn a_batch_or_too_many_jobs_leave_only_the_worker_in_the_list() {
+fn a_batch_or_too_many_jobs_are_listed_as_held() {
     let mut fixture = Fixture::new(Ordering::None, 1100, 1);
     fixture.delivery.check_every = SPARSE_CHECKS;
     let run = |fixture: &mut Fixture, n, worker, is_batch: bool| {
@@ -259,10 +259,12 @@ fn a_batch_or_too_many_jobs_leave_only_the_worker_in_the_list() {
     fixture.disk.store_node(&mut fixture.delivery, fixture.now);
     fixture.crash();
     assert_eq!(fixture.delivery.progress().jobs, [(7, vec![id(1)]), (8, Vec::new())].into());
+    assert_eq!(fixture.delivery.progress().held, [(8, vec![id(2), id(3)])].into());
     for n in 4..1100 {
         run(&mut fixture, n, 9, false);
     }
     assert_eq!(fixture.delivery.progress().jobs, [7, 8, 9].map(|worker| (worker, Vec::new())).into());
+    assert_eq!(fixture.delivery.progress().held.values().map(Vec::len).collect::<Vec<_>>(), [1, 2, 1096]);
 }
 
 #[test]

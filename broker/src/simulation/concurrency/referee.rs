@@ -22,9 +22,6 @@ const IN_FLIGHT: Duration = Duration::from_secs(1);
 /// A new owner waits this long for a worker that has gone. It outlasts two failovers in a row.
 pub(super) const WORKER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Running jobs that do not fit a new order hold a new owner for this long, until its regrouping and its adoptions give up.
-const MISFITS: Duration = Duration::from_secs(3);
-
 struct Unfinished {
     label: Label,
     /// When its latest attempt ends.
@@ -56,7 +53,6 @@ pub(super) struct Referee {
     /// When the latest series of pauses began. Results may have waited for a broker since then.
     paused_since: Instant,
     crashed_at: Option<Instant>,
-    pub(super) reordered_at: Option<Instant>,
     worker_lost_at: Option<Instant>,
     /// When an unfinished job of each group last began.
     advanced_at: BTreeMap<Group, Instant>,
@@ -78,7 +74,6 @@ impl Referee {
             paused_until: Instant::now(),
             paused_since: Instant::now(),
             crashed_at: None,
-            reordered_at: None,
             worker_lost_at: None,
             advanced_at: BTreeMap::new(),
             workers: Vec::new(),
@@ -139,9 +134,6 @@ impl Referee {
     /// Call this after `allow_pause`.
     pub(super) fn note_crash(&mut self) {
         self.crashed_at = Some(Instant::now());
-        if self.reordered_at >= Some(self.paused_since) {
-            self.paused_until += MISFITS;
-        }
         self.doubt_recent_results();
     }
 

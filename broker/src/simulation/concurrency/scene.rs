@@ -166,7 +166,6 @@ impl Scene {
         self.set_options(limits).await;
         if !limits.orders_like(former) {
             self.referee.lock().allow_pause(RELEASE + ADOPTION);
-            self.referee.lock().reordered_at = Some(tokio::time::Instant::now());
         }
         sleep(PROPAGATION).await;
         self.referee.lock().former_limits = limits;

@@ -2,6 +2,7 @@
 //!
 //! `RUST_LOG=info,hqueue_broker::simulation=debug` shows every run.
 
+mod aimed;
 mod runs;
 mod scene;
 mod standby;
@@ -11,7 +12,7 @@ use self::scene::Fault::{Crash, Failover, KilledWorker, LateWorker, LostCommits,
 use self::scene::{Fault, SLOTS, Scene};
 use super::clients::worker::Sdk;
 use super::history::Label;
-use super::seeds::{seeds, simulate};
+use super::seeds::{find_failure, seeds, simulate};
 
 /// Injects each fault while the workers are busy, and returns the jobs that ran again.
 async fn repeats_after(workers: &[Sdk], faults: &[Fault]) -> Vec<Label> {
@@ -100,4 +101,13 @@ fn a_planted_stale_result_is_found() {
         let found = crash_after_a_seek(Sdk::ForgesEpochs).await;
         assert!(matches!(found, Err(Violation::Skipped(_))), "{found:?}");
     });
+}
+
+#[test]
+fn a_planted_wrong_sum_in_the_state_machine_is_found() {
+    let log = find_failure(0..1, async || {
+        hqueue_delivery::MISCOUNTS_FAILURES.set(true);
+        repeats_after(&[Sdk::Current], &[Crash]).await;
+    });
+    assert!(log.contains("a sum differs from the lanes"), "{log}");
 }

@@ -25,6 +25,8 @@ pub(super) struct Runs {
     latest: BTreeMap<Label, Range<Instant>>,
     /// When the subscriber was last moved back to the beginning.
     pub(super) latest_seek: Option<Instant>,
+    /// While this is set, every job defers itself, which is not counted as a run.
+    pub(super) is_rate_limited: bool,
     pub(super) repeats: Vec<Label>,
     unannounced: Option<Label>,
 }

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_protocol::generated::{TMessage, TPublishRequest, TPushFailure, TTask};
-use hqueue_protocol::rpc;
+use hqueue_protocol::rpc::{self, Method};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::runs::{Runs, Violation};
 use super::standby::Standby;
 use crate::simulation::clients::consumer::ConsumerWith;
-use crate::simulation::clients::worker::{JobHandler, Sdk, Worker};
+use crate::simulation::clients::worker::{DEFERRED, JobHandler, Sdk, Step, Worker};
 use crate::simulation::cluster::{Broker, Cluster, SESSION_TIMEOUT, address};
 use crate::simulation::history::{Label, SharedHistory};
 use crate::simulation::world::host::{Host, millis};
@@ -72,6 +72,10 @@ impl Scene {
         let number = 10 + u8::try_from(self.workers.len()).unwrap();
         let runs = Arc::clone(&self.runs);
         let handler: JobHandler = Box::new(move |label, push| {
+            if runs.lock().is_rate_limited {
+                tracing::debug!(number, ?label, push.partition_i_d, "a job defers itself");
+                return (if fastrand::u8(..4) == 0 { millis(200..1000) } else { millis(1..5) }, Some(DEFERRED));
+            }
             let time = if fastrand::u8(..60) == 0 { millis(300..8000) } else { millis(10..70) };
             tracing::debug!(number, ?sdk, ?label, ?time, push.partition_i_d, push.epoch, push.may_have_run, "a job starts");
             runs.lock().add(label, time, push.may_have_run.unwrap());
@@ -103,9 +107,7 @@ impl Scene {
         let mut request = TPublishRequest::new(messages, None, key, None, None, None, None, None, None, None, None);
         request.idempotency_key = Some(format!("{:?}", labels[0]).into());
         let args = rpc::PublishArgs { queue_name: "q".into(), request };
-        while self.cluster.client().call::<rpc::Publish>(&args).await.is_err() {
-            sleep(millis(100..300)).await;
-        }
+        self.command::<rpc::Publish>(args).await;
     }
 
     /// Waits for this many further runs. The backlog may end before that.
@@ -121,12 +123,11 @@ impl Scene {
         tracing::info!(?fault);
         match fault {
             Fault::Crash => self.crash().await,
-            Fault::Failover => self.fail_over(Duration::ZERO).await,
+            Fault::Failover => self.fail_over().await,
             Fault::DrainDuringFailover => {
                 self.workers.rotate_left(1);
                 let worker = Arc::clone(&self.workers[0].1);
-                // If the partition moved back before the results were applied, the worker could not report them again.
-                tokio::join!(self.fail_over(hqueue_delivery::JOB_GRACE), drain(&worker));
+                tokio::join!(self.fail_over(), drain(&worker));
             }
             Fault::TwoCrashes => {
                 self.crash().await;
@@ -161,16 +162,37 @@ impl Scene {
         }
     }
 
+    /// Breaks a stream of the first worker at this step, unless that does not come.
+    pub(super) async fn cut_at(&self, step: Step) {
+        let is_cut = timeout(Duration::from_secs(8), self.workers[0].1.cut_at(step)).await.is_ok();
+        tracing::info!(?step, is_cut);
+    }
+
+    pub(super) async fn pause(&self) {
+        self.command::<rpc::PauseSubscriber>(rpc::PauseSubscriberArgs { queue_name: "q".into(), subscriber: "s".into() }).await;
+    }
+
+    pub(super) async fn unpause(&self) {
+        let args = rpc::UnpauseSubscriberArgs { queue_name: "q".into(), subscriber: "s".into() };
+        self.command::<rpc::UnpauseSubscriber>(args).await;
+    }
+
+    async fn command<M: Method>(&self, args: M::Args) {
+        while self.cluster.client().call::<M>(&args).await.is_err() {
+            sleep(millis(100..300)).await;
+        }
+    }
+
     async fn crash(&mut self) {
         tracing::info!("all brokers crash");
         self.brokers = join_all(self.brokers.drain(..).map(|broker| broker.crash(&self.cluster, millis(500..1500)))).await;
     }
 
-    async fn fail_over(&mut self, extra_downtime: Duration) {
+    async fn fail_over(&mut self) {
         let owners = self.cluster.call::<rpc::GetQueueLocations>(rpc::GetQueueLocationsArgs { queue_name: "q".into() }).await;
         let is_owner = |broker: &Broker| owners.iter().any(|owner| *owner == address(broker.number).to_string().as_bytes());
         let broker = self.brokers.remove(self.brokers.iter().position(is_owner).unwrap());
-        self.brokers.push(broker.crash(&self.cluster, SESSION_TIMEOUT + extra_downtime + millis(1000..5000)).await);
+        self.brokers.push(broker.crash(&self.cluster, SESSION_TIMEOUT + millis(1000..5000)).await);
     }
 
     async fn lose_commits(&mut self) {
@@ -189,9 +211,7 @@ impl Scene {
         self.runs.lock().latest_seek = Some(Instant::now());
         let position = "earliest".into();
         let args = rpc::SeekSubscriberArgs { queue_name: "q".into(), subscriber: "s".into(), position, partitions: Vec::new() };
-        while self.cluster.client().call::<rpc::SeekSubscriber>(&args).await.is_err() {
-            sleep(millis(100..300)).await;
-        }
+        self.command::<rpc::SeekSubscriber>(args).await;
     }
 
     /// Waits until every job is finished, and checks what holds after any fault.

@@ -29,10 +29,10 @@ pub async fn adopt(
 ) {
     let SenderContext { gate, scope, .. } = &dispatcher.context;
     let Some(ownership) = gate.ownership.enter_call(named.partition) else { return };
-    let age = named.age.saturating_add(named.named_at.elapsed());
+    let age = named.present_age();
     let began = Moment(Moment::now().0.saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX)).max(0));
     let tried_since = named.postponed_at.unwrap_or(named.named_at);
-    let mut batch = match Arc::clone(&source).adopt(named.ids, named.attempt, Arc::clone(&endpoint.address), began).await {
+    let mut batch = match Arc::clone(&source).adopt(named.clone(), Arc::clone(&endpoint.address), began).await {
         Ok(batch) => batch,
         Err(Unadopted::Later) => return link.postpone(named.id),
         Err(Unadopted::NotYet) if tried_since.elapsed() < PATIENCE || gate.is_leaving(named.partition) => return,
@@ -57,9 +57,7 @@ pub async fn adopt(
             Flight { context, endpoint, source, batch: &mut batch, active: &mut active, rooms: &mut [], dispatch: &|| () };
         let supervisor = Supervisor(flight);
         let (outcome, acknowledged) = match handle {
-            Some(handle) => {
-                supervisor.follow(Job { handle, unread: None }, named.age.saturating_add(named.named_at.elapsed())).await
-            }
+            Some(handle) => supervisor.follow(Job { handle, unread: None }, named.present_age()).await,
             None => (Outcome::GivenBack, 0),
         };
         conclude(context, endpoint, source, batch, &active, &outcome, acknowledged).await;

@@ -1,14 +1,27 @@
 //! Finds out from a worker's new stream what has become of a push on its broken one.
+//!
+//! The push may never have arrived, and the worker may be naming an earlier run of one of its messages. So a message counts as consumed
+//! only if the worker reports that very message, and a run that has ended counts only if it fits the push.
+
+use std::time::Duration;
 
 use hqueue_delivery::{End, Finished, Proof};
 
 use super::batch::Batch;
+use super::flight::Flight;
 use crate::subscription::outcome::Outcome;
 use crate::subscription::transport::{Link, NamedJob};
 
+/// A worker's clock may be this much ahead through rounding, in addition to 1% of the time that it has measured.
+const CLOCK_SLACK: Duration = Duration::from_millis(20);
+
+/// A planted fault for the simulation: any named run proves that the earlier messages of a first push were consumed.
+#[cfg(test)]
+pub static TRUSTS_NAMES: std::sync::OnceLock<()> = std::sync::OnceLock::new();
+
 #[derive(Debug)]
 pub(super) enum Trace {
-    /// The worker holds this job, which begins at this position of the push. If `is_proven`, it has consumed the messages before it.
+    /// The worker holds this job, which begins at this position of the push. If `is_proven`, it has reported the messages before it.
     Running { job: NamedJob, position: u32, is_proven: bool },
     /// The push has ended with this outcome. If that is a failure, so many messages were consumed before it.
     Ended(Outcome, u32),
@@ -16,22 +29,29 @@ pub(super) enum Trace {
     Consumed(u32),
 }
 
-pub(super) fn trace(link: &Link, partition: i16, batch: &mut Batch) -> Trace {
+pub(super) fn trace(link: &Link, flight: &mut Flight<'_>) -> Trace {
+    let partition = flight.source.partition();
+    let batch = &mut *flight.batch;
     let mut results = link.finished(partition);
     results.retain(|result| is_of_push(result, batch));
     let (successes, failures): (Vec<_>, Vec<_>) = results.into_iter().partition(|result| result.is_consumed());
     let has_succeeded = |id| successes.iter().any(|result| result.has_succeeded && result.contains(id));
     batch.exchange.succeeded_to = batch.free_bodies().iter().copied().take_while(|id| has_succeeded(*id)).last();
-    let Batch { attempts, may_have_run, messages, .. } = *batch;
-    let ids = batch.free_bodies();
+    let Batch { attempts, messages, .. } = *batch;
+    let ids = batch.free_bodies().to_vec();
     let open = ids.iter().zip(0..).find(|(id, _)| !successes.iter().any(|result| result.contains(**id)));
     let consumed = open.map_or(messages, |(_, position)| position);
 
-    let named_at = |position: u32| Some((position, link.named_prefix(partition, ids.get(position as usize..)?)?));
-    if let Some((position, job)) = (0..messages).find_map(named_at) {
-        // Without results, the job is known to belong to this push only if none of the messages has had an earlier run.
-        let is_proven = position <= consumed || (!may_have_run && job.attempt == 1);
-        return Trace::Running { job, position, is_proven };
+    for position in 0..messages {
+        for job in link.named_prefixes(partition, ids.get(position as usize..).unwrap_or_default()) {
+            #[cfg(test)]
+            if TRUSTS_NAMES.get().is_some() && !flight.batch.may_have_run && job.attempt == 1 {
+                return Trace::Running { job, position, is_proven: true };
+            }
+            if !(job.has_ended() && is_earlier_run(&job, flight)) {
+                return Trace::Running { job, position, is_proven: position <= consumed };
+            }
+        }
     }
 
     let Some((id, _)) = open else { return Trace::Ended(Outcome::Consumed(messages), 0) };
@@ -41,6 +61,19 @@ pub(super) fn trace(link: &Link, partition: i16, batch: &mut Batch) -> Trace {
         Some(result) => Trace::Ended(Outcome::Rejected(result.error.to_string()), consumed),
         None => Trace::Consumed(consumed),
     }
+}
+
+fn is_earlier_run(job: &NamedJob, flight: &Flight<'_>) -> bool {
+    let batch = &*flight.batch;
+    let is_counted = job.ids.first() == Some(&batch.first) && (1..=batch.attempts).contains(&job.attempt);
+    if batch.is_adopted {
+        // Neither the epoch nor the time of its push is known.
+        return is_counted || flight.source.is_replayed(job);
+    }
+    let has_other_epoch = job.epoch.is_some() && job.epoch != batch.epoch;
+    // A deferral changes neither the attempt nor the epoch.
+    let push_age = flight.active.trial.started.elapsed();
+    is_counted || has_other_epoch || job.present_age() > push_age + push_age / 100 + CLOCK_SLACK
 }
 
 fn is_of_push(result: &Finished, batch: &Batch) -> bool {

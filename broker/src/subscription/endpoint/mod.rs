@@ -52,6 +52,8 @@ pub use context::{SenderContext, Settings};
 pub use dispatcher::Dispatcher;
 pub use group::EndpointGroup;
 pub use inquiry::{Inquiry, Owners};
+#[cfg(test)]
+pub use lost_push::TRUSTS_NAMES;
 pub use reservations::Reservations;
 pub use server::Endpoint;
 pub use set::EndpointSet;

@@ -11,6 +11,7 @@ use hqueue_protocol::id::MessageId;
 use super::batch::Batch;
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Outcome;
+use crate::subscription::transport::NamedJob;
 use crate::time::Moment;
 
 /// An endpoint's free slot.
@@ -64,14 +65,11 @@ pub trait Source: Debug + Send + Sync {
     /// Takes back all but the first `count` messages of a call in flight.
     fn keep(self: Arc<Self>, batch: &mut Batch, count: u32);
 
-    /// Starts a call for messages that a worker already holds. `attempt` is that of their push, or 0. It does not need the turn.
-    fn adopt(
-        self: Arc<Self>,
-        ids: Arc<[MessageId]>,
-        attempt: u32,
-        endpoint: Arc<str>,
-        began: Moment,
-    ) -> BoxFuture<'static, Result<Batch, Unadopted>>;
+    /// Starts a call for messages that a worker already holds. It does not need the turn.
+    fn adopt(self: Arc<Self>, job: NamedJob, endpoint: Arc<str>, began: Moment) -> BoxFuture<'static, Result<Batch, Unadopted>>;
+
+    /// Whether this run has ended, and its messages may have been replayed since it began. Its result then does not count.
+    fn is_replayed(&self, job: &NamedJob) -> bool;
 
     /// Whether an operator has interrupted a message that the call still has.
     fn is_interrupted(&self, batch: &Batch) -> bool;

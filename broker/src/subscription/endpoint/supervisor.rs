@@ -7,6 +7,7 @@
 //! | The worker is silent or out of reach | is lost after `--worker-timeout`, or when `--max-run-time` has passed |
 //! | The worker leaves before the job has ended | is given back |
 //! | The partition leaves or is repositioned | is released, and the worker names it to whoever owns the partition then |
+//! | The last broker stops while the worker drains | gets most of the shutdown's time to finish, and is then released |
 //! | `--max-run-time` or its task's timeout passes | is cancelled |
 //! | An operator interrupts it | is cancelled and given back, which is no failure |
 
@@ -29,6 +30,8 @@ pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const DISPATCH_INTERVAL: Duration = Duration::from_secs(3);
 /// A job gets this long to finish before it is released, which spares the next owner its wait.
 const RELEASE_AFTER: Duration = Duration::from_secs(1);
+/// The same if its worker is going to exit before any other broker can hear of its result. It leaves one of a shutdown's 8 seconds.
+const LAST_RELEASE_AFTER: Duration = Duration::from_secs(7);
 /// A worker holds the key of a cancelled job for this long, and then takes the job for hung. If its pushes do not name key
 /// ordering, the broker has to wait instead.
 pub const HUNG_AFTER: Duration = Duration::from_secs(1);
@@ -112,7 +115,7 @@ impl Supervisor<'_> {
             } else if unwanted_since.is_none() {
                 unwanted_since = Some(Instant::now());
             }
-            if unwanted_since.is_some_and(|at| at.elapsed() >= RELEASE_AFTER) || context.scope.abort.is_cancelled() {
+            if unwanted_since.is_some_and(|at| at.elapsed() >= self.release_after(&job)) || context.scope.abort.is_cancelled() {
                 job.handle.release();
                 break Err(Outcome::Moved);
             }
@@ -152,8 +155,13 @@ impl Supervisor<'_> {
         self.0.context.gate.is_leaving(self.0.source.partition()) || self.0.source.is_obsolete(self.0.batch)
     }
 
+    fn release_after(&self, job: &Job) -> Duration {
+        let is_last_chance = self.0.context.attached.is_last_stop() && job.handle.link().is_leaving();
+        if is_last_chance && !self.0.source.is_obsolete(self.0.batch) { LAST_RELEASE_AFTER } else { RELEASE_AFTER }
+    }
+
     fn find_on(&mut self, link: &Arc<Link>) -> Option<Found> {
-        match trace(link, self.0.source.partition(), self.0.batch) {
+        match trace(link, &mut self.0) {
             Trace::Running { job, position, is_proven } => {
                 let kept = u32::try_from(job.ids.len()).ok()?;
                 let handle = link.take_named(job.id)?;

@@ -29,6 +29,13 @@ pub struct WorkerReports<'a> {
 }
 
 impl WorkerReports<'_> {
+    /// Whether any worker has named a job or a result of this partition.
+    pub fn exist(dispatcher: &Dispatcher, partition: i16) -> bool {
+        links_of(dispatcher).iter().any(|link| {
+            link.reported_partitions().contains_key(&partition) || link.named().iter().any(|job| job.partition == partition)
+        })
+    }
+
     /// Waits for the workers that may be running any message, until they have reported or `--worker-timeout` has passed.
     pub async fn await_unlisted(&self) {
         while self.listed.iter().any(|(worker, ids)| ids.is_empty() && self.is_absent(*worker))
@@ -40,18 +47,18 @@ impl WorkerReports<'_> {
     }
 
     pub fn results(&self) -> Vec<Arc<Finished>> {
-        self.links().iter().flat_map(|link| link.finished(self.source.partition())).collect()
+        links_of(self.dispatcher).iter().flat_map(|link| link.finished(self.source.partition())).collect()
     }
 
     /// The messages of the named jobs that have not ended.
     pub fn running(&self) -> Vec<MessageId> {
-        self.named().iter().filter(|job| job.ended_at.is_none()).flat_map(|job| job.ids.iter().copied()).collect()
+        self.named().iter().filter(|job| !job.has_ended()).flat_map(|job| job.ids.iter().copied()).collect()
     }
 
     /// Returns once every named job is adopted or cancelled, and the listed jobs of absent workers are kept for them.
     pub async fn adopt_jobs(&self) {
         // Each stream adopts its own jobs.
-        for link in self.links() {
+        for link in links_of(self.dispatcher) {
             link.review_named();
         }
         let mut fewest = usize::MAX;
@@ -82,12 +89,11 @@ impl WorkerReports<'_> {
     }
 
     fn named(&self) -> Vec<NamedJob> {
-        self.links().iter().flat_map(|link| link.named()).filter(|job| job.partition == self.source.partition()).collect()
-    }
-
-    fn links(&self) -> Vec<Arc<Link>> {
-        let SenderContext { attached, reporter, .. } = &self.dispatcher.context;
-        [attached.of_subscriber(&reporter.queue, &reporter.name), attached.departed(&reporter.queue, &reporter.name)].concat()
+        links_of(self.dispatcher)
+            .iter()
+            .flat_map(|link| link.named())
+            .filter(|job| job.partition == self.source.partition())
+            .collect()
     }
 
     fn is_absent(&self, worker: u64) -> bool {
@@ -103,4 +109,9 @@ impl WorkerReports<'_> {
     fn is_leaving(&self) -> bool {
         self.dispatcher.context.gate.is_leaving(self.source.partition())
     }
+}
+
+fn links_of(dispatcher: &Dispatcher) -> Vec<Arc<Link>> {
+    let SenderContext { attached, reporter, .. } = &dispatcher.context;
+    [attached.of_subscriber(&reporter.queue, &reporter.name), attached.departed(&reporter.queue, &reporter.name)].concat()
 }

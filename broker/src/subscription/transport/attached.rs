@@ -28,6 +28,7 @@ struct Links {
     leaving: BTreeMap<i64, (ConsumerName, Arc<Link>)>,
     /// These workers have drained and left, perhaps before their last results had an owner.
     departed: BTreeMap<i64, (ConsumerName, Arc<Link>)>,
+    is_last_stop: bool,
 }
 
 /// Their links, by registration id.
@@ -71,6 +72,21 @@ impl AttachedConsumers {
     pub fn departed(&self, queue: &str, subscriber: &str) -> Vec<Arc<Link>> {
         let links = self.0.lock();
         links.departed.values().filter(|(name, _)| name.belongs_to(queue, subscriber)).map(|(_, link)| Arc::clone(link)).collect()
+    }
+
+    /// The consumers of all subscribers that have asked to leave, or have left results behind. They will tell no other broker.
+    pub fn outgoing(&self) -> Vec<(ConsumerName, Arc<Link>)> {
+        let links = self.0.lock();
+        links.leaving.values().chain(links.departed.values()).filter(|(_, link)| link.is_leaving()).cloned().collect()
+    }
+
+    /// Whether this broker is stopping, and no other can take its partitions.
+    pub fn is_last_stop(&self) -> bool {
+        self.0.lock().is_last_stop
+    }
+
+    pub fn begin_last_stop(&self) {
+        self.0.lock().is_last_stop = true;
     }
 
     /// A registration's id is public, so the link has to be one of this subscriber.

@@ -79,6 +79,10 @@ pub struct NamedJob {
     pub age: Duration,
     /// As in its push, or 0 if that is not known.
     pub attempt: u32,
+    /// As in its push. Redelivered messages have none, and SDKs up to 0.1.5 do not say.
+    pub epoch: Option<Epoch>,
+    /// The worker has said that the run was over when it named it. The result may still be on its way.
+    pub was_over: bool,
     /// When its result arrived.
     pub ended_at: Option<Instant>,
     /// When its partition last put off its adoption.
@@ -94,6 +98,8 @@ impl NamedJob {
             named_at: Instant::now(),
             age: Duration::ZERO,
             attempt: 0,
+            epoch: None,
+            was_over: false,
             ended_at: None,
             postponed_at: None,
         }
@@ -107,13 +113,34 @@ impl NamedJob {
             ids: ids.map(|id| MessageId::new(id.timestamp.unwrap_or(0), id.sequence_i_d.unwrap_or(0))).collect(),
             age: Duration::from_millis(job.running_ms.unwrap_or(0).max(0).unsigned_abs()),
             attempt: job.attempt.unwrap_or(0).max(0).unsigned_abs(),
+            epoch: job.epoch.and_then(epoch_of),
+            was_over: job.ended == Some(true),
             ..Self::empty()
         }
+    }
+
+    pub const fn has_ended(&self) -> bool {
+        self.was_over || self.ended_at.is_some()
+    }
+
+    /// A job that is still running is adopted whatever its epoch.
+    pub fn epoch_if_ended(&self) -> Option<Epoch> {
+        self.epoch.filter(|_| self.has_ended())
+    }
+
+    /// The time since it began.
+    pub fn present_age(&self) -> Duration {
+        self.age.saturating_add(self.named_at.elapsed())
     }
 
     pub(super) fn is_valid(&self) -> bool {
         self.id < 0 && !self.ids.is_empty() && self.ids.iter().all(|id| id.timestamp >= 0 && id.sequence >= 0)
     }
+}
+
+/// The default of some generated code is 0.
+fn epoch_of(bits: i64) -> Option<Epoch> {
+    (bits != 0).then(|| Epoch::from_bits(bits.cast_unsigned()))
 }
 
 /// One part of a `TConsumerFrame`.
@@ -305,6 +332,8 @@ fn read_job(frame: &[u8], at: &mut usize) -> Result<NamedJob, WireError> {
             (3, Kind::List) => read_structs(frame, at, read_id, |id| ids.extend(id))?,
             (4, Kind::I64) => job.age = Duration::from_millis(binary::read_i64(frame, at)?.max(0).unsigned_abs()),
             (5, Kind::I32) => job.attempt = binary::read_i32(frame, at)?.max(0).unsigned_abs(),
+            (6, Kind::I64) => job.epoch = epoch_of(binary::read_i64(frame, at)?),
+            (7, Kind::Bool) => job.was_over = Binary::bool(frame, at)?,
             (_, kind) => skip::<Binary>(frame, at, kind, 3)?,
         }
     }
@@ -409,7 +438,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_frame_from_stock_thrift_is_read_and_no_prefix_of_it_is() {
         let reason = format!("a\nb\u{1b}{}", "c".repeat(5000));
-        let job = TRunningJob::new(-1, 2, vec![crate::wire::wire_id(MessageId::new(3, 4))], 5, 6);
+        let job = TRunningJob::new(-1, 2, vec![crate::wire::wire_id(MessageId::new(3, 4))], 5, 6, 7, true);
         let finished = TFinishedJobs::new(2, 3, vec![4; 12], 1, 5, "why".to_owned(), true);
         let frame = TConsumerFrame::new(
             vec![TPushResult::new(

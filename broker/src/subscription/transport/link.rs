@@ -165,9 +165,11 @@ impl Link {
         self.state.lock().results.named().contains(id)
     }
 
-    /// One of them that consists of the first of these messages, or the first few.
-    pub fn named_prefix(&self, partition: i16, ids: &[MessageId]) -> Option<NamedJob> {
-        self.state.lock().results.named().starting_at(partition, *ids.first()?).find(|job| ids.starts_with(&job.ids)).cloned()
+    /// Those that consist of the first of these messages, or the first few.
+    pub fn named_prefixes(&self, partition: i16, ids: &[MessageId]) -> Vec<NamedJob> {
+        let Some(first) = ids.first() else { return Vec::new() };
+        let state = self.state.lock();
+        state.results.named().starting_at(partition, *first).filter(|job| ids.starts_with(&job.ids)).cloned().collect()
     }
 
     /// Notes that the partition of a named job cannot decide about it yet.
@@ -197,10 +199,14 @@ impl Link {
         state.results.named().count() > 0 || !state.results.reported().partitions().is_empty()
     }
 
+    /// Whether the consumer has asked to leave.
+    pub fn is_leaving(&self) -> bool {
+        self.state.lock().is_leaving
+    }
+
     /// Whether the worker has asked to leave, and has answered every job that it has named.
     pub fn is_drained(&self) -> bool {
-        let is_leaving = self.state.lock().is_leaving;
-        is_leaving && self.named().iter().all(|job| job.ended_at.is_some())
+        self.is_leaving() && self.named().iter().all(|job| job.ended_at.is_some())
     }
 
     /// When a job was last [released](PushHandle::release).

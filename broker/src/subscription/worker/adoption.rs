@@ -10,6 +10,7 @@ use super::host::Host;
 use crate::partition::{Found, look_up};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::report::CallTally;
+use crate::subscription::transport::NamedJob;
 use crate::time::Moment;
 
 /// A worker's jobs are adopted in turn, so only this many messages of a call are read for their topics.
@@ -17,13 +18,13 @@ const MAX_TOPIC_READS: usize = 32;
 
 pub(super) async fn adopt(
     worker: &Arc<impl Host>,
-    ids: &[MessageId],
-    attempt: u32,
+    job: &NamedJob,
     endpoint: Arc<str>,
     began: Moment,
 ) -> Result<Batch, Unadopted> {
+    let ids = &*job.ids;
     let topics = topics_of(&**worker, ids).await;
-    let mut batch = claim_job(worker, ids, attempt, |state, request| state.start_adopted(request, ids, endpoint, began)).await?;
+    let mut batch = claim_job(worker, job, |state, request| state.start_adopted(request, ids, endpoint, began)).await?;
     let mut runs = TopicRuns::default();
     for (id, topic) in ids.iter().zip(&topics) {
         batch.note_topic(*id, topic);

@@ -17,6 +17,7 @@ use super::reader::{BatchReader, OWN_READ_BYTES};
 use super::state::WorkerState;
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::subscription::report::CallTally;
+use crate::subscription::transport::NamedJob;
 
 /// A worker's jobs are adopted in turn, and must not wait for a dead-letter queue that is offline.
 const LETTER_TIMEOUT: Duration = Duration::from_millis(250);
@@ -35,12 +36,12 @@ struct Claimant<'a, W: Host> {
 /// Begins a call for a running job, and passes it to `start` under the same lock.
 pub(super) async fn claim_job<T>(
     worker: &Arc<impl Host>,
-    ids: &[MessageId],
-    attempt: u32,
+    job: &NamedJob,
     start: impl FnOnce(&mut WorkerState, Request) -> T,
 ) -> Result<T, Unadopted> {
     let _one_at_a_time = worker.context().adopting.lock().await;
-    Claimant::open(worker, Claim::Running { ids, attempt }).run(start).await?.ok_or(Unadopted::Never)
+    let claim = Claim::Running { ids: &job.ids, attempt: job.attempt, ended_in: job.epoch_if_ended() };
+    Claimant::open(worker, claim).run(start).await?.ok_or(Unadopted::Never)
 }
 
 /// Applies results, and returns how many messages they have consumed. After an error, repeating this counts nothing twice.

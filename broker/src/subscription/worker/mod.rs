@@ -22,6 +22,8 @@ mod call_results;
 mod cancellation;
 mod cell;
 mod checkpointed;
+#[cfg(test)]
+mod checks;
 mod claims;
 mod commands;
 mod commits;

@@ -19,6 +19,7 @@ use crate::subscription::endpoint::{Batch, NoBatch, Slot, Source};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::{Exchange, Outcome};
 use crate::subscription::report::{Call, InFlightCall};
+use crate::subscription::transport::NamedJob;
 use crate::time::Moment;
 
 impl Source for SubscriptionWorker {
@@ -103,14 +104,13 @@ impl Source for SubscriptionWorker {
         batch.truncate(count);
     }
 
-    fn adopt(
-        self: Arc<Self>,
-        ids: Arc<[MessageId]>,
-        attempt: u32,
-        endpoint: Arc<str>,
-        began: Moment,
-    ) -> BoxFuture<'static, Result<Batch, Unadopted>> {
-        Box::pin(async move { adopt(&self, &ids, attempt, endpoint, began).await })
+    fn adopt(self: Arc<Self>, job: NamedJob, endpoint: Arc<str>, began: Moment) -> BoxFuture<'static, Result<Batch, Unadopted>> {
+        Box::pin(async move { adopt(&self, &job, endpoint, began).await })
+    }
+
+    fn is_replayed(&self, job: &NamedJob) -> bool {
+        let Some((epoch, last)) = job.epoch_if_ended().zip(job.ids.last()) else { return false };
+        self.lock().delivery.hold().may_have_replayed(*last, epoch)
     }
 
     fn is_interrupted(&self, batch: &Batch) -> bool {

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use hqueue_delivery::{
@@ -91,6 +92,8 @@ pub(super) struct WorkerState {
     pub(super) timers: Timers,
     /// The task that ends the hold is running.
     pub(super) is_recovering: bool,
+    /// Wakes a move of the partition that waits for that task.
+    pub(super) on_recovered: Option<Waker>,
     /// The revision of the hold for which a write of the checkpoint was last asked for.
     hold_revision: u64,
     /// Set while calls outlast a handover on this broker.
@@ -130,6 +133,7 @@ impl WorkerState {
             timers: Timers::new(Instant::now()),
             letters,
             is_recovering: false,
+            on_recovered: None,
             hold_revision: 0,
             outlasting: None,
             keeping: Keeping::default(),
@@ -153,6 +157,8 @@ impl WorkerState {
         self.count_event(&event);
         self.letters.cancellations.observe(&event);
         let losses = self.delivery.handle(event, Instant::now());
+        #[cfg(test)]
+        super::checks::sample(&self.delivery);
         self.enter_endings(circumstances);
         losses
     }
@@ -164,6 +170,8 @@ impl WorkerState {
     #[inline]
     pub(super) fn poll_at(&mut self, demand: Demand<'_>, now: Instant) -> Option<Action> {
         let action = self.delivery.poll(demand, now);
+        #[cfg(test)]
+        super::checks::sample(&self.delivery);
         match &action {
             Some(Action::Applied(applied)) => self.enter_endings(Circumstances::Claim(applied)),
             _ => self.enter_endings(Circumstances::None),

@@ -127,6 +127,8 @@ const (
 	RunningJobIDs         = 3
 	RunningJobRunningMs   = 4
 	RunningJobAttempt     = 5
+	RunningJobEpoch       = 6
+	RunningJobEnded       = 7
 )
 
 // TFinishedJobs

@@ -21,6 +21,10 @@ impl Ledger {
         self.recent.entry(broker).or_default().push((Instant::now(), result));
     }
 
+    pub(super) fn add_unconfirmed(&mut self, result: TFinishedJobs) {
+        self.unconfirmed.push(result);
+    }
+
     /// Makes the recent results of a stream unconfirmed, and returns them.
     pub(super) fn end_stream(&mut self, broker: u8) -> Vec<TFinishedJobs> {
         let all = self.recent.remove(&broker).unwrap_or_default();

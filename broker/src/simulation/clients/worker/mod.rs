@@ -2,6 +2,7 @@
 //!
 //! Unlike them, it runs a push even if that conflicts with one of its jobs, so that it hides no fault of a broker.
 
+mod cut;
 mod ledger;
 mod state;
 
@@ -19,6 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+pub use self::cut::Step;
 use self::state::{FrameSender, Job, State, result_of};
 use super::consumer::{Consumer, ConsumerWith, PATIENCE, decode, encode, registration};
 use crate::simulation::cluster::{BROKERS, Cluster, address};
@@ -38,6 +40,8 @@ pub enum Sdk {
     Current,
     /// Release 0.1.4, which ignores epochs. It reports neither progress within a push nor finished jobs.
     Released,
+    /// Release 0.1.5, which names its jobs without their epochs.
+    NamesNoEpochs,
     /// A planted fault: it reports its results under the epoch of their partition's latest push.
     ForgesEpochs,
 }
@@ -84,6 +88,12 @@ impl Worker {
     /// Sets the filter of its next registrations.
     pub fn set_topics(&self, topics: Vec<Vec<u8>>) {
         self.state.lock().topics = Some(topics);
+    }
+
+    /// Breaks the stream on which this step happens next, and returns at that moment. Dropping the future calls that off.
+    pub async fn cut_at(&self, step: Step) {
+        let happened = self.state.lock().cut.aim(step);
+        drop(happened.await);
     }
 
     pub fn is_idle(&self) -> bool {
@@ -133,17 +143,26 @@ impl Worker {
         let (mut reader, mut writer) = stream.split();
         let mut heartbeats = interval(Duration::from_secs(1));
         let mut heard = Instant::now();
+        let pass = |step, happens: bool| (!(happens && self.state.lock().cut.strikes(step))).then_some(());
+        pass(Step::Attached, true)?;
         while heard.elapsed() < PATIENCE {
             let frame = tokio::select! {
                 frame = reader.read(usize::MAX, PATIENCE) => {
-                    self.receive(broker, decode(&frame.ok()??), handlers)?;
+                    let frame: TBrokerFrame = decode(&frame.ok()??);
+                    let has_jobs = frame.pushes.iter().flatten().any(|push| push.messages.iter().flatten().next().is_some());
+                    pass(Step::PushSent, has_jobs)?;
+                    self.receive(broker, frame, handlers)?;
                     heard = Instant::now();
                     continue;
                 }
                 frame = frames.recv() => frame?,
                 _ = heartbeats.tick() => TConsumerFrame::new(None, None, None, None, None),
             };
+            let results = frame.results.as_deref().unwrap_or_default();
+            pass(Step::ResultReady, results.iter().any(|result| result.kept.is_none()))?;
+            pass(Step::JobStarted, results.iter().any(|result| result.kept > Some(0)))?;
             writer.write(vec![encode(&frame).into()], |_| true).await.ok()?;
+            pass(Step::ResultSent, !results.is_empty())?;
         }
         None
     }
@@ -223,7 +242,8 @@ impl Worker {
             let id = fastrand::i64(..0);
             let ids: Vec<_> = messages[reported..=position].iter().filter_map(|message| message.id.clone()).collect();
             let attempt = if reported == 0 { push.attempt } else { Some(1) };
-            let name = TRunningJob::new(id, push.partition_i_d, ids, 0, attempt);
+            let name =
+                TRunningJob::new(id, push.partition_i_d, ids, 0, attempt, epoch.filter(|_| self.sdk != Sdk::NamesNoEpochs), None);
             let job = Job { label, origin: Some((broker, push_id)), epoch, name, started: Instant::now(), result: None };
             self.state.lock().jobs.insert(id, job);
             failure = self.consumer.run(label, time, outcome).await;

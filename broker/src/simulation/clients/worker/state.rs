@@ -6,6 +6,7 @@ use hqueue_protocol::generated::{TConsumerFrame, TFinishedJobs, TPushFailure, TP
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::cut::Cut;
 use super::ledger::{Ledger, run_of};
 use super::{DEFERRAL, DEFERRED};
 use crate::simulation::history::Label;
@@ -26,7 +27,8 @@ pub(super) struct Job {
 
 impl Job {
     fn name(&self) -> TRunningJob {
-        TRunningJob { running_ms: self.started.elapsed().as_millis().try_into().ok(), ..self.name.clone() }
+        let ended = (self.name.epoch.is_some() && self.result.is_some()).then_some(true);
+        TRunningJob { running_ms: self.started.elapsed().as_millis().try_into().ok(), ended, ..self.name.clone() }
     }
 
     pub(super) fn is_from(&self, broker: u8) -> bool {
@@ -50,6 +52,7 @@ pub(super) struct State {
     /// The pushes that were cancelled or moved on the current streams, by broker and id.
     pub(super) withdrawn: BTreeSet<(u8, i64)>,
     pub(super) ledger: Ledger,
+    pub(super) cut: Cut,
     pub(super) busy_threads: u16,
     pub(super) is_leaving: bool,
     pub(super) topics: Option<Vec<Vec<u8>>>,
@@ -88,10 +91,14 @@ impl State {
         }
     }
 
-    /// Records the result of a job, unless it was cancelled. A slow success is kept until its broker's next frame.
+    /// Records the result of a job, unless it was cancelled. A slow success is kept until its broker's next frame. A named job
+    /// is kept until a push of its partition arrives, even if it has failed or was deferred.
     pub(super) fn end_job(&mut self, id: i64, consumed: i32, failure: Option<i32>, is_slow: bool) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         job.result = Some(result_of(id, consumed, failure, None));
+        if let Some(finished) = job.finished().filter(|_| self.streams.is_empty() && job.name.epoch.is_some()) {
+            self.ledger.add_unconfirmed(finished);
+        }
         let Some((broker, _)) = job.origin else { return self.name_jobs(|other, _| other == id) };
         if let Some(finished) = job.finished() {
             self.ledger.add(broker, finished);

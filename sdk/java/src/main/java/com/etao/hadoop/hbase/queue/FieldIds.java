@@ -105,6 +105,8 @@ final class FieldIds {
   static final int RUNNING_JOB_IDS = 3;
   static final int RUNNING_JOB_RUNNING_MS = 4;
   static final int RUNNING_JOB_ATTEMPT = 5;
+  static final int RUNNING_JOB_EPOCH = 6;
+  static final int RUNNING_JOB_ENDED = 7;
 
   // TFinishedJobs
   static final int FINISHED_JOBS_PARTITION_ID = 1;
