@@ -54,11 +54,14 @@ pub struct MemberRecord {
     /// Whether the broker can reach the shared store. `None` with local logs, and for a release that reports neither this nor its load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reaches_store: Option<bool>,
+    /// The broker has begun to shut down, with a shared store only. It still accepts puts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopping: bool,
 }
 
 impl MemberRecord {
     pub const fn new(broker: BrokerRecord, reaches_store: Option<bool>) -> Self {
-        Self { broker, reaches_store }
+        Self { broker, reaches_store, stopping: false }
     }
 }
 

@@ -28,6 +28,7 @@ pub struct BrokerInfo {
     pub version: String,
     /// `None` if it does not say.
     pub reaches_store: Option<bool>,
+    pub is_stopping: bool,
 }
 
 /// The brokers that are there, by name.
@@ -95,6 +96,12 @@ impl Members {
         self.nudge.notify_one();
     }
 
+    /// Tells the other brokers not to count on this one as their successor.
+    pub fn begin_stop(&self) {
+        self.record.lock().stopping = true;
+        self.nudge.notify_one();
+    }
+
     /// While set, the balancer treats this broker like one that cannot reach the shared store, and moves its partitions away.
     pub(super) fn set_misaddressed(&self, is_misaddressed: bool) {
         if self.is_misaddressed.swap(is_misaddressed, Relaxed) != is_misaddressed {
@@ -117,7 +124,7 @@ impl Members {
     /// Whether another broker could take partitions now.
     pub fn has_successor(&self) -> bool {
         let is_able = |info: &BrokerInfo| info.presence == Presence::Serving && info.reaches_store != Some(false);
-        self.brokers().iter().any(|(name, info)| *name != self.name && is_able(info))
+        self.brokers().iter().any(|(name, info)| *name != self.name && is_able(info) && !info.is_stopping)
     }
 
     /// The same as [`brokers`](Self::brokers), with its changes.
@@ -185,7 +192,8 @@ impl Members {
         let path = paths::broker(&self.name);
         match self.coordinator.get(&path).await {
             Ok(Some(node)) if node.owner_session == self.lease.last_session() => {
-                if let Err(error) = self.coordinator.delete(&path, Some(node.version)).await {
+                // The write of `begin_stop` may still be on its way, and change the version.
+                if let Err(error) = self.coordinator.delete(&path, None).await {
                     tracing::debug!(path, "cannot delete this broker's znode; it expires with the session: {error}");
                 }
             }
@@ -219,19 +227,19 @@ impl Members {
             let node = watched.node(&paths::broker(&name)).await.map_err(|_| CoordinationError::Closed)?;
             let Some(node) = node else { continue };
             match MemberRecord::from_payload(&node.payload) {
-                Ok(MemberRecord { broker: record, reaches_store, .. }) => {
+                Ok(MemberRecord { broker: record, reaches_store, stopping: is_stopping, .. }) => {
                     let presence = if record.starting { Presence::Starting } else { Presence::Serving };
                     let BrokerRecord { address, tls, version, .. } = record;
                     let session = node.owner_session;
-                    brokers.insert(name, BrokerInfo { address, session, presence, tls, version, reaches_store });
+                    brokers.insert(name, BrokerInfo { address, session, presence, tls, version, reaches_store, is_stopping });
                 }
                 Err(error) => tracing::warn!(broker = name, "the broker's znode cannot be read: {error}"),
             }
         }
         let record = self.record();
         let presence = if record.broker.starting { Presence::Starting } else { Presence::Serving };
-        let expected = (Some(session), &record.broker.address, presence, record.reaches_store);
-        let is_it = |b: &BrokerInfo| (b.session, &b.address, b.presence, b.reaches_store) == expected;
+        let expected = (Some(session), &record.broker.address, presence, record.reaches_store, record.stopping);
+        let is_it = |b: &BrokerInfo| (b.session, &b.address, b.presence, b.reaches_store, b.is_stopping) == expected;
         let ours = brokers.get(&self.name).is_some_and(is_it);
         self.brokers.send_if_modified(|known| {
             let is_new = **known != brokers;

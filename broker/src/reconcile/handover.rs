@@ -4,6 +4,9 @@
 //! |---|---|---|
 //! | `prepare` | go on | Stop new calls, wait briefly for those in flight, leave the slow ones behind, write records and checkpoints |
 //! | `finish` | wait | Drain puts, write what has changed since, release the partition in the store, delete the owner node |
+//!
+//! A partition that is still collecting the reports of workers after its last move stays until it has applied them. A worker that has
+//! exited meanwhile could not repeat them to the next owner.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -82,16 +85,20 @@ impl Handover<'_> {
         }
     }
 
-    /// Returns the partition, unless it has to wait for its calls.
+    /// Returns the partition, unless it has to wait for its calls or for the reports of workers.
     async fn hand_over(&self, partition: i16, reason: Reason, turns: &Semaphore) -> Option<i16> {
         let Queue { ownership, inbox, .. } = self.queue;
         let is_owned = self.queue.owns(partition);
+        // Older brokers would send the puts to the next owner during a wait.
+        let can_wait = || is_owned && reason == Reason::Move && self.can_use(Feature::LONG_HANDOVERS);
+        let is_collecting = |worker: &Arc<SubscriptionWorker>| worker.collect_reports(inbox.waker(Change::Queue));
+        if can_wait() && !ownership.is_draining(partition) && self.workers(partition).iter().any(is_collecting) {
+            return None;
+        }
         // This includes a partition that a cancelled move has closed already.
         let has_claim = ownership.owned(partition).is_some();
         let is_prepared = has_claim && reason != Reason::Close && self.can_leave_calls() && self.prepare(partition).await;
-        // Older brokers would send the puts to the next owner during this wait.
-        let can_wait = is_owned && reason == Reason::Move && self.can_use(Feature::LONG_HANDOVERS);
-        if !is_prepared && can_wait && !ownership.drain(partition, inbox.waker(Change::Queue)) {
+        if !is_prepared && can_wait() && !ownership.drain(partition, inbox.waker(Change::Queue)) {
             return None;
         }
         let _turn = turns.acquire().await;
@@ -123,6 +130,10 @@ impl Handover<'_> {
                     sleep(JOB_CHECK).await;
                 }
             }
+        }
+        // The successor may have begun to stop too. The jobs of draining workers then finish here.
+        if !self.can_leave_calls() && workers.iter().any(|worker| worker.has_jobs()) {
+            return false;
         }
         let slow: Vec<_> = workers.iter().filter(|worker| worker.has_calls()).map(SubscriptionWorker::leave_calls).collect();
         !join_all(slow).await.contains(&false) && self.checkpoints.write_progress(&workers).await

@@ -13,9 +13,9 @@ use hqueue_protocol::rpc;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::clients::consumer::Consumer;
+use super::clients::consumer::{Consumer, ConsumerWith};
 use super::clients::producer::Producer;
-use super::clients::worker::Worker;
+use super::clients::worker::{JobHandler, Worker};
 use super::cluster::{BROKERS, Broker, Cluster, name};
 use super::history::{Label, SharedHistory};
 use super::seeds::{seeds, simulate};
@@ -43,6 +43,16 @@ impl Scene {
         let start = |host| (Arc::clone(&host), Worker::start(&self.consumer, threads, &self.cluster, &host));
         self.workers.extend((10..10 + count).map(Host::new).map(start));
         seconds(2).await;
+    }
+
+    /// Adds a worker that the test can control.
+    fn add_worker(&mut self, threads: u8) -> Arc<Worker> {
+        let Consumer { queue, history, handler } = self.consumer.clone();
+        let handler: JobHandler = Box::new(move |label, _| handler(label));
+        let worker = Worker::new(ConsumerWith { queue, history, handler }, threads, None);
+        let host = Host::new(50);
+        self.workers.push((Arc::clone(&host), worker.spawn(&self.cluster, &host)));
+        worker
     }
 
     async fn put(&self, keys: Range<u8>, each: u32) {
@@ -283,5 +293,50 @@ fn a_worker_that_dies_while_it_attaches_does_not_keep_the_next_one_out() {
         scene.add_workers(1, 1).await;
         scene.put(0..6, 1).await;
         scene.cluster.drained_within("q", Duration::from_secs(5)).await;
+    });
+}
+
+#[test]
+fn brokers_that_stop_together_with_a_worker_wait_for_its_jobs() {
+    simulate(seeds(2), async || {
+        let (mut scene, brokers) = Scene::new(3, &[("ordering", "key")], |_| millis(4000..8000)).await;
+        let worker = scene.add_worker(6);
+        seconds(2).await;
+        scene.put(0..6, 1).await;
+        seconds(2).await;
+        let stop = async |broker: Broker| {
+            sleep(millis(0..300)).await;
+            broker.restart(&scene.cluster, Duration::from_secs(20)).await
+        };
+        let drain = async {
+            sleep(millis(0..300)).await;
+            worker.detach();
+        };
+        let _brokers = tokio::join!(join_all(brokers.into_iter().map(stop)), drain);
+        scene.add_workers(1, 6).await;
+        scene.check_each_ran_once("key").await;
+    });
+}
+
+#[test]
+fn only_the_push_of_a_worker_that_dies_with_its_broker_waits_for_it() {
+    simulate(seeds(2), async || {
+        let ordering = fastrand::choice(["key", "none"]).unwrap();
+        let (mut scene, brokers) = Scene::new(1, &[("ordering", ordering)], |_| millis(1..3)).await;
+        scene.put(0..4, 100).await;
+        scene.add_worker(1);
+        while scene.runs().len() < 100 {
+            sleep(millis(1..3)).await;
+        }
+        // The worker freezes during a push of several messages, which the checkpoint then lists.
+        scene.workers[0].0.sending.begin(HOUR);
+        seconds(3).await;
+        let _brokers = join_all(brokers.into_iter().map(|broker| broker.crash(&scene.cluster, millis(0..1000)))).await;
+        scene.add_workers(1, 1).await;
+        scene.put(4..5, 1).await;
+        seconds(10).await;
+        assert!(scene.consumer.history.lock().consumed.contains_key(&Label { key: 4, number: 1 }), "{ordering}");
+        scene.cluster.drained("q").await;
+        assert_eq!(scene.runs().len(), 401);
     });
 }

@@ -26,7 +26,11 @@ use crate::tasks::TaskScope;
 
 /// How long shutdown waits for calls to subscribers that are in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
-/// The part of that time for which the ports may stay open. It covers the release of jobs and a round of checkpoints.
+/// The part of that time for the reports of workers that are leaving. A partition applies them after a grace period of 3 s.
+const REPORTS_TIMEOUT: Duration = Duration::from_secs(4);
+/// Small against that, since it delays the stop.
+const REPORTS_CHECK: Duration = Duration::from_millis(50);
+/// The further part for which the ports may stay open. It covers the release of jobs and a round of checkpoints.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for other brokers to learn that this one has left. A balancer waits as long before it reassigns the partitions.
 const LEAVE_TIME: Duration = Duration::from_millis(200);
@@ -50,6 +54,7 @@ pub struct Services {
     pub api: Arc<Api>,
     pub reconciler: Arc<Reconciler>,
     pub calls: Arc<CallLog>,
+    attached: Arc<AttachedConsumers>,
     notifier: Arc<Notifier>,
 }
 
@@ -118,9 +123,9 @@ impl Services {
             outboxes: Arc::default(),
             scope: scope.clone(),
         });
-        let api = Arc::new(Api::new(&context, memory, allow, attached));
+        let api = Arc::new(Api::new(&context, memory, allow, Arc::clone(&attached)));
         let notifier = Notifier::start(&api, &context, watchlists);
-        Ok(Self { context, api, reconciler, calls, notifier })
+        Ok(Self { context, api, reconciler, calls, attached, notifier })
     }
 
     /// Builds the server of the Thrift port.
@@ -135,6 +140,10 @@ impl Services {
     pub async fn stop(&self, listeners: Listeners) {
         let Context { scope, router, checkpoints, store, metadata, .. } = &*self.context;
         let began = tokio::time::Instant::now();
+        self.announce_stop();
+        while self.has_unapplied_reports() && began.elapsed() < REPORTS_TIMEOUT {
+            tokio::time::sleep(REPORTS_CHECK).await;
+        }
         // The handovers do whatever is left.
         let _ = tokio::time::timeout(PREPARE_TIMEOUT, self.reconciler.prepare_stop()).await;
         // A put that is forwarded while the port closes may or may not be stored, so nobody could repeat it at the next owner.
@@ -166,6 +175,30 @@ impl Services {
         self.notifier.finish().await;
         store.close().await;
         metadata.coordinator().close().await;
+    }
+
+    /// Lets brokers that stop together find out that none of them is going to hear from the workers again.
+    fn announce_stop(&self) {
+        let Placement::Shared(cluster) = self.context.router.placement() else { return self.attached.begin_last_stop() };
+        let members = Arc::clone(&cluster.members);
+        let attached = Arc::clone(&self.attached);
+        let stop = self.context.scope.stop.clone();
+        members.begin_stop();
+        self.context.scope.spawn(async move {
+            let mut changes = members.watch();
+            while members.has_successor() {
+                let Some(Ok(())) = stop.run_until_cancelled(changes.changed()).await else { return };
+            }
+            attached.begin_last_stop();
+        });
+    }
+
+    /// Whether stopping now would lose the reports of a worker that is not going to repeat them.
+    fn has_unapplied_reports(&self) -> bool {
+        self.attached.outgoing().iter().any(|(name, link)| {
+            let Some(queue) = self.context.registry.get(name.queue.as_bytes()) else { return false };
+            queue.subscription(&name.subscriber).is_ok_and(|subscription| subscription.needs_reports_of(link))
+        })
     }
 }
 

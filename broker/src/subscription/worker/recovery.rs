@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Epoch, Event, HoldEvent, Jobs, Need, Recovery, Unadopted};
@@ -12,6 +13,7 @@ use super::claims::{await_regrouping, claim_results};
 use super::host::Host;
 use super::keeper;
 use super::state::WorkerState;
+use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::checkpoint::Checkpointed;
 use crate::subscription::endpoint::{Source, WorkerReports};
 use crate::subscription::outcome::Outcome;
@@ -21,6 +23,26 @@ use crate::subscription::report::{Call, What};
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Regrouping may need calls to go on, so results wait for it only this often.
 const REGROUPING_WAITS: [Duration; 3] = [Duration::from_millis(250); 3];
+
+impl SubscriptionWorker {
+    /// Returns true if the reports of workers have yet to be applied, and then wakes `on_done` when they are.
+    pub fn collect_reports(self: &Arc<Self>, on_done: Waker) -> bool {
+        if self.is_resting() {
+            return false;
+        }
+        // The results of a worker that has left can be older than this owner, and are offered only twice a second.
+        let is_due = self.lock().delivery.hold().is_due();
+        let has_reports = is_due && WorkerReports::exist(&self.context.dispatcher, self.partition());
+        self.update(|state| {
+            if has_reports {
+                state.handle(Event::Hold(HoldEvent::Reachable));
+            }
+            let is_collecting = state.delivery.hold().is_collecting() && !state.is_closed;
+            state.on_recovered = is_collecting.then_some(on_done);
+            is_collecting
+        })
+    }
+}
 
 /// Starts the task if the state calls for it.
 pub(super) fn schedule(worker: &Arc<impl Host + Checkpointed>, state: &mut WorkerState) {
@@ -36,11 +58,14 @@ pub(super) fn schedule(worker: &Arc<impl Host + Checkpointed>, state: &mut Worke
 async fn run(worker: Arc<impl Host + Checkpointed>) {
     let mut since = Instant::now();
     loop {
-        let action = worker.update(|state| {
+        let (action, on_recovered) = worker.update(|state| {
             let action = if state.is_closed { None } else { state.poll(Demand::Recovery) };
             state.is_recovering = action.is_some();
-            action
+            (action, state.on_recovered.take_if(|_| !state.is_recovering))
         });
+        if let Some(waker) = on_recovered {
+            waker.wake();
+        }
         match action {
             Some(Action::Recover(Recovery::WaitUntil(until))) => sleep_until(until).await,
             Some(Action::Recover(Recovery::Collect(listed))) => {

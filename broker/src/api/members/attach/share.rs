@@ -49,9 +49,14 @@ impl Share {
     pub(super) fn owners(&self, context: &AttachContext) -> Vec<String> {
         let Some(cluster) = context.placement.cluster() else { return vec![context.address.clone()] };
         let live = cluster.members.brokers();
-        self.brokers
-            .iter()
-            .filter_map(|name| Some(live.get(&**name)?.address.clone()))
+        // A partition that is assigned elsewhere stays with its owner until the workers have reported to that.
+        let former_owners = self.queue.former_owners.read();
+        let wanted = former_owners.iter().filter(|(partition, _)| self.wanted.is_empty() || self.wanted.contains(partition));
+        let mut names: BTreeSet<&str> = wanted.map(|(_, name)| name.as_str()).collect();
+        names.extend(self.brokers.iter().map(|name| &**name));
+        names
+            .into_iter()
+            .filter_map(|name| Some(live.get(name)?.address.clone()))
             .filter(|address| cluster.peers.trust.may_name(address))
             .collect()
     }
