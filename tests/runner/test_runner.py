@@ -36,6 +36,8 @@ case $2 in
   go) printf -- '--- FAIL: TestBad\n'; seq 100; exit 1 ;;
   unknown) seq 100; echo 'no such tool'; exit 1 ;;
   build) test ! -e broken ;;
+  flaky) test ! -e unlucky ;;
+  edits) echo edited >source ;;
   tier) echo "tier is $HQUEUE_TEST_TIER" ;;
   priority) echo "nice $(nice)" ;;
   times)
@@ -50,7 +52,7 @@ class Case(unittest.TestCase):
         directory = tempfile.TemporaryDirectory()
         self.addCleanup(directory.cleanup)
         self.path = Path(directory.name)
-        self.environment = {**os.environ, "HQUEUE_TEST_SCALE": "1", "HQUEUE_TEST_REPORTS": directory.name}
+        self.environment = {**os.environ, "HQUEUE_TEST_SCALE": "1", "HQUEUE_TEST_REPORTS": directory.name, "CARGO_TARGET_DIR": "target"}
 
     def launch(self, script, *arguments):
         command = [sys.executable, LIBRARY / script, *arguments]
@@ -111,7 +113,7 @@ class Libtest(Case):
         self.check(self.launch("libtest.py", self.program, "--ignored"), 1, "d_exits was running when the program ended with 3")
 
 
-class Steps(Case):
+class StepsCase(Case):
     def steps(self, table, *arguments):
         script = self.path / "steps"
         script.write_text(STEPS)
@@ -122,6 +124,8 @@ class Steps(Case):
     def started(self):
         return (self.path / "started").read_text().split()
 
+
+class Steps(StepsCase):
     def test_lanes_run_side_by_side_and_wait_where_told(self):
         table = "left core a 60\nright core b 60\nlater core c 60 left\npriority core idle 60"
         self.check(self.steps(table), 0, "[priority] nice 19")
@@ -172,3 +176,76 @@ class Steps(Case):
         process.send_signal(signal.SIGTERM)
         self.check(process, 1, "hangs INTERRUPTED", "scripts/test --core hangs last\n")
         self.assert_child_ends()
+
+
+class Resume(StepsCase):
+    def setUp(self):
+        super().setUp()
+        (self.path / ".gitignore").write_text("*\n!source*\n")
+        self.source = self.path / "source"
+        self.source.write_text("first")
+        self.git("init")
+        self.git("add", "source")
+
+    def git(self, *arguments):
+        subprocess.run(["git", *arguments], cwd=self.path, check=True, capture_output=True)
+
+    def ran(self, table, *arguments, code=0):
+        self.check(self.steps(table, *arguments), code)
+        return " ".join(self.started())
+
+    def test_only_the_latest_failures_are_repeated_after_the_build(self):
+        table = "build core a 60\ngood core a 60 build\nflaky core b 60 build good"
+        self.ran(table)
+        (self.path / "unlucky").touch()
+        self.assertEqual(self.ran(table, code=1), "build good flaky")
+        (self.path / "unlucky").unlink()
+        self.assertEqual(self.ran(table, "--resume"), "build flaky")
+        self.assertEqual(self.ran(table, "--resume"), "")
+
+    def test_an_interrupted_run_continues(self):
+        for arguments, started in [([], ["first", "hangs"]), (["--resume"], ["hangs"])]:
+            process = self.steps("first core a 60\nhangs core a 600", *arguments)
+            self.wait((self.path / "child").exists)
+            process.terminate()
+            self.check(process, 1)
+            self.assertEqual(self.started(), started)
+            (self.path / "child").unlink()
+
+    def test_files_settings_and_the_tier_count_but_staging_does_not(self):
+        table = "one core a 60"
+        self.ran(table)
+        for change in (
+            lambda: self.source.write_text("other"),
+            lambda: self.source.chmod(0o755),
+            (self.path / "source-untracked").touch,
+            self.source.unlink,
+            lambda: self.environment.update(HQUEUE_TEST_SCALE="2"),
+        ):
+            change()
+            self.assertEqual(self.ran(table, "--resume"), "one")
+        self.assertEqual(self.ran(table, "--resume", "--ci"), "one")
+        self.git("add", ".")
+        self.assertEqual(self.ran(table, "--ci", "--resume"), "")
+
+    def test_a_step_during_which_the_tree_changed_counts_for_neither_tree(self):
+        for text in ("first", "first", "edited\n"):
+            self.source.write_text(text)
+            self.assertEqual(self.ran("edits core a 60", "--resume"), "edits")
+
+    def test_nothing_is_skipped_outside_a_repository(self):
+        (self.path / ".git").rename(self.path / "former")
+        self.assertEqual([self.ran("one core a 60", "--resume") for _ in range(2)], ["one", "one"])
+
+
+class Seeded(Case):
+    def test_the_scale_is_followed_through_helpers_aliases_and_macros(self):
+        for name, source in {
+            "lib": 'pub fn scale() {\n    var("HQUEUE_TEST_SCALE")\n}',
+            "helper": "pub(super) fn seeds(\n    count: u32,\n) {\n    first();\n\n    scale()\n}",
+            "mixed": "use super::seeds;\n#[test]\nfn plain() {\n    // No seeds.\n}\n#[tokio::test]\nasync fn random() {\n    seeds(1)\n}",
+            "alias": "use super::seeds as many;\nmod tests {\n    #[test]\n    fn renamed() {\n        many(1)\n    }\n}",
+            "generated": "macro_rules! case {\n    ($name:ident) => { #[test] fn $name() { seeds(1) } };\n}\ncase!(one);",
+        }.items():
+            (self.path / f"{name}.rs").write_text(source)
+        self.assertEqual(self.check(self.launch("seeded.py", self.path), 0).splitlines(), ["generated::", "random", "renamed"])

@@ -1,4 +1,4 @@
-"""Runs the steps of scripts/test, which describes the table: steps.py TABLE SCRIPT [--core | --ci | --all] [STEP...]
+"""Runs the steps of scripts/test, which describes the table: steps.py TABLE SCRIPT [--core | --ci | --all] [--resume] [STEP...]
 
 A step is the command `SCRIPT --step NAME`, with the tier in $HQUEUE_TEST_TIER.
 It may leave JUnit XML files in the directory $HQUEUE_TEST_REPORTS.
@@ -16,10 +16,12 @@ from xml.etree import ElementTree
 
 from excerpt import Excerpt
 from processes import POLL_SECONDS, Process, say, scale
+from results import Results
 
 SLOWEST_TESTS = 20
 # Each tier includes those before it.
 TIERS = ("core", "ci", "all")
+PASSED = ("passed", "passed earlier")
 
 
 @dataclass
@@ -78,7 +80,17 @@ class Run:
         self.steps = steps
         self.script = script
         self.reports = reports
+        self.results = Results(tier)
         self.began = time.monotonic()
+
+    def resume(self) -> None:
+        remaining = [step for step in self.steps if not self.results.has_passed(step.name)]
+        # Another tree may have been built since then.
+        needs_build = any("build" in step.after for step in remaining)
+        for step in self.steps:
+            if step not in remaining and not (step.name == "build" and needs_build):
+                step.outcome = "passed earlier"
+                say(f"== {step.name} {step.outcome}")
 
     def now(self) -> float:
         return time.monotonic() - self.began
@@ -98,6 +110,7 @@ class Run:
         was_running = process.is_running()
         outcome = "passed" if process.finish() == 0 else "FAILED"
         step.outcome = outcome_if_running if was_running else outcome
+        self.results.record(step.name, step.outcome)
         say(f"== {step.name} {step.outcome} after {step.seconds:.0f} s")
 
     def advance(self, step: Step) -> None:
@@ -153,20 +166,22 @@ class Run:
         for _, name, has_failed in tests:
             if has_failed:
                 say(f"FAILED: {name}")
-        unfinished = [step.name for step in self.steps if step.outcome != "passed"]
+        unfinished = [step.name for step in self.steps if step.outcome not in PASSED]
         if unfinished:
             say(f"repeat with: scripts/test --{self.tier} {' '.join(unfinished)}")
         return not unfinished
 
 
 def main(table: str, script: str, *arguments: str) -> int:
-    tier, names = split_arguments(arguments)
+    tier, names = split_arguments(tuple(argument for argument in arguments if argument != "--resume"))
     steps = select(parse(table), tier, names)
     interrupted = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: interrupted.set())
     with tempfile.TemporaryDirectory(prefix="hqueue-reports-") as reports:
         run = Run(steps, tier, script, Path(reports))
+        if "--resume" in arguments:
+            run.resume()
         run.run(interrupted)
         return 0 if run.summarize() else 1
 
