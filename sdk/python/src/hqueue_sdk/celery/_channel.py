@@ -167,10 +167,13 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         if consumer := self._by_tag.pop(consumer_tag, None):
             consumer.cancel()
 
+    def cancel_all(self) -> None:
+        for tag in list(self._by_tag):
+            self.basic_cancel(tag)
+
     def close(self) -> None:
         if not self.closed and not self._transport.is_inherited:
-            for tag in list(self._by_tag):
-                self.basic_cancel(tag)
+            self.cancel_all()
             for consumer in self._unfinished:
                 consumer.close()
             if self._scheduler is not None:

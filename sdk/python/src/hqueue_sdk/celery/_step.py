@@ -4,7 +4,7 @@ from typing import Any
 
 from celery import VERSION, bootsteps
 from celery.exceptions import ImproperlyConfigured
-from celery.signals import task_received
+from celery.signals import task_received, worker_shutting_down
 from kombu.utils.compat import detect_environment
 
 from .._registration import MAX_CONNECTIONS
@@ -50,16 +50,25 @@ def _wake_for_acknowledgements(consumer: Any) -> None:
 class HQueue(bootsteps.StartStopStep):  # type: ignore[misc]
     requires = ("celery.worker.consumer.tasks:Tasks",)
     _sweeps: Any = None
+    _channel: Channel | None = None
 
     def include_if(self, consumer: Any) -> bool:
         is_used: bool = consumer.conninfo.transport.driver_type == SCHEME
         if is_used and detect_environment() == "eventlet":
             raise ImproperlyConfigured("HQueue does not support eventlet: use the pool gevent")
+        if is_used:
+            worker_shutting_down.connect(self._detach)
         return is_used
+
+    def _detach(self, **_: object) -> None:
+        """Runs in Celery's signal handler. Celery itself cancels seconds later, when a broker that is stopping too has closed the stream."""
+        if self._channel is not None:
+            self._channel.cancel_all()
 
     @translated()
     def start(self, consumer: Any) -> None:
         channel = consumer.task_consumer.channel
+        self._channel = channel
         channel.tasks = consumer.app.tasks
         channel.worker_slots = lambda: _slots(consumer)
         channel.basic_qos()
