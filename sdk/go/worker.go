@@ -5,11 +5,15 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/worker"
 )
+
+// maxLoggedJobs keeps a line of the log to about 2 KiB.
+const maxLoggedJobs = 100
 
 // A Worker handles the messages of one subscriber.
 type Worker struct {
@@ -40,6 +44,8 @@ type Worker struct {
 	health      health
 	// result is final once done is closed.
 	result error
+	// unreported holds the jobs whose results the drain could not report. Only its goroutine uses them.
+	unreported []worker.JobID
 }
 
 func newWorker(ctx context.Context, q *Queue, subscriber string, handler Handler) *Worker {
@@ -114,9 +120,22 @@ func (w *Worker) drainWhenStopped(timeout time.Duration) {
 			isLate = true
 		}
 	}
+	w.warnOfUnreported()
 	w.writers.Wait()
 	w.queue.client.locked(func() { delete(w.queue.client.workers, w) })
 	close(w.done)
+}
+
+func (w *Worker) warnOfUnreported() {
+	total := len(w.unreported)
+	if total == 0 {
+		return
+	}
+	var ids []string
+	for _, job := range w.unreported[:min(total, maxLoggedJobs)] {
+		ids = append(ids, storedJobID(job.Partition, ID(job.ID)))
+	}
+	w.logger().Warn("hqueue: could not report finished jobs to a broker, so they may run again", "total", total, "job_ids", strings.Join(ids, " "))
 }
 
 // awaitHealthyJobs lets a drain that a hung job has started take as long as the other jobs need, unless the worker is told to stop.
@@ -158,6 +177,7 @@ func (w *Worker) finishDrain(isLate bool) bool {
 		w.result = errors.Join(errorf("queue %s: %w", w.queue.name, w.tasks.HungError), w.result)
 	}
 	for _, a := range w.attachments {
+		w.unreported = append(w.unreported, a.machine.Unreported(time.Now())...)
 		a.machine.GiveUp(time.Now())
 	}
 	w.endLife()

@@ -94,6 +94,9 @@ class Stream:
     def cancel(self, push: int) -> None:
         self._connection.sendall(with_length(record((idl.BROKER_FRAME_CANCELLED, LIST, (I64, [push])))))
 
+    def move(self, push: int) -> None:
+        self._connection.sendall(with_length(record((idl.BROKER_FRAME_MOVED, LIST, (I64, [push])))))
+
     def results(self, push: int, until_kept: int = 0) -> list[Result]:
         """Waits until the worker keeps at most this many messages of a push, and returns the results so far."""
 
@@ -109,9 +112,9 @@ class Stream:
         self.check_health()
         return results
 
-    def begin(self, worker: Adapter, sequence: int, value: str) -> int:
+    def begin(self, worker: Adapter, sequence: int, value: str, **fields: int | None) -> int:
         """Waits until the worker has begun a new message, and returns the id of its push."""
-        push = self._deliver({sequence: value}, lambda: value in worker.values("begin"), {})
+        push = self._deliver({sequence: value}, lambda: value in worker.values("begin"), fields)
         worker.wait_for("begin", value)
         return push
 
@@ -122,6 +125,10 @@ class Stream:
     def first_frame_with(self, field: int) -> int:
         """Waits for such a frame, and returns its index."""
         return wait(f"a frame with field {field}", lambda: [index for index, frame in enumerate(list(self.frames)) if frame.get(field)])[0]
+
+    def first_names(self) -> list[Fields]:
+        """Waits for a frame that names jobs, and returns those."""
+        return self.frames[self.first_frame_with(idl.CONSUMER_FRAME_RUNNING)][idl.CONSUMER_FRAME_RUNNING]
 
     def end(self) -> None:
         """The socket stays open for reading, so that a late frame causes no reset."""

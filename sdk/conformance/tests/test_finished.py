@@ -1,11 +1,13 @@
 """A worker tells the brokers which jobs it has finished. A scripted broker checks each frame."""
 
+import re
 from pathlib import Path
 
 import pytest
 from hqueue_sdk import _fields as idl
-from scripted import BUSY, EPOCH, FAILED, REJECTED, Finished, Result, ScriptedBroker, expand
+from scripted import BUSY, EPOCH, FAILED, REJECTED, TIMESTAMP, Finished, Result, ScriptedBroker, Stream, expand
 from support import Adapter, Own, Start, wait
+from wire import Fields
 
 TRIES = range(0, 60, 3)
 """The first sequence numbers of pushes of three. A stall of 200 ms makes a worker give messages back, so a test then tries another push."""
@@ -24,6 +26,16 @@ def work(scripted: ScriptedBroker, start: Start, tmp_path: Path) -> Start:
         return worker
 
     return start_worker
+
+
+def epoch_and_end(names: list[Fields]) -> list[tuple[int | None, bool | None]]:
+    return [(name.get(idl.RUNNING_JOB_EPOCH), name.get(idl.RUNNING_JOB_ENDED)) for name in names]
+
+
+def unreported(worker: Adapter) -> list[tuple[int, list[int]]]:
+    """Returns the total and the sequence numbers of each warning about results that reached no broker."""
+    lines = [line for line in worker.log if "could not report finished jobs to a broker, so they may run again" in line]
+    return [(int(re.findall(r"total\W+(\d+)", line)[0]), list(map(int, re.findall(rf"\b0-{TIMESTAMP}-(\d+)", line)))) for line in lines]
 
 
 def test_each_new_stream_gets_the_results_of_the_lost_ones(scripted: ScriptedBroker, work: Start, listen: str) -> None:
@@ -175,7 +187,7 @@ def test_a_draining_worker_reports_a_job_that_ends_while_the_broker_is_down(scri
     assert stream.results(job[idl.RUNNING_JOB_PUSH_ID]) == [Result(1)]
     stream.first_frame_with(idl.CONSUMER_FRAME_DETACH)
     stream.end()
-    worker.finish()
+    assert unreported(worker.finish()) == []
 
 
 @pytest.mark.parametrize("does_return", [True, False], ids=["broker-returns", "broker-stays-down"])
@@ -195,3 +207,70 @@ def test_an_idle_worker_waits_briefly_to_report_before_it_leaves(scripted: Scrip
         stream.first_frame_with(idl.CONSUMER_FRAME_DETACH)
         stream.end()
     assert worker.finish().said("closed")
+    assert unreported(worker) == ([] if does_return else [(1, [0])])
+
+
+@pytest.mark.parametrize("epoch", [EPOCH, None], ids=["epoch", "none"])
+def test_a_name_has_its_epoch_and_says_whether_it_has_ended(scripted: ScriptedBroker, work: Start, tmp_path: Path, epoch: int | None) -> None:
+    worker = work()
+    stream = scripted.next_stream()
+    stream.move(stream.begin(worker, 0, "job/hang1", epoch=epoch))
+    assert epoch_and_end(stream.first_names()) == [(epoch, None)]
+    stream.end()
+
+    stream = scripted.next_stream()
+    assert epoch_and_end(stream.running) == [(epoch, None)]
+    name = stream.running[0][idl.RUNNING_JOB_PUSH_ID]
+    (tmp_path / "1").touch()
+    stream.results(name)
+    stream.move(name)
+    assert epoch_and_end(stream.first_names()) == [(epoch, True)]
+    stream.end()
+    assert epoch_and_end(scripted.next_stream().running) == [(epoch, True)]
+
+
+def finish_slow_job(stream: Stream, worker: Adapter, gates: Path) -> int:
+    """Returns the id of its push. The worker shows that it takes the job for slow by giving back the message behind it."""
+    for first in TRIES:
+        push = stream.push({first: "slow/hang1", first + 1: "unstarted"})
+        if stream.results(push, until_kept=1) == [Result(0, kept=1)]:
+            break
+    worker.wait_for("begin", "slow/hang1")
+    (gates / "1").touch()
+    assert stream.results(push)[-1] == Result(1)
+    return push
+
+
+def test_a_job_that_moves_after_its_result_is_named_as_ended(scripted: ScriptedBroker, work: Start, tmp_path: Path) -> None:
+    worker = work()
+    stream = scripted.next_stream()
+    stream.move(finish_slow_job(stream, worker, tmp_path))
+    assert epoch_and_end(stream.first_names()) == [(EPOCH, True)]
+
+
+def test_an_ordinary_drain_warns_of_no_results(scripted: ScriptedBroker, work: Start, tmp_path: Path) -> None:
+    worker = work()
+    stream = scripted.next_stream()
+    stream.run({0: "stays-unconfirmed"}, partition=1)
+    stream.end()
+    stream = scripted.next_stream()
+    finish_slow_job(stream, worker, tmp_path)
+    worker.process.stdin.close()
+    stream.first_frame_with(idl.CONSUMER_FRAME_DETACH)
+    stream.end()
+    assert unreported(worker.finish()) == []
+
+
+@pytest.mark.parametrize("epoch", [EPOCH, None], ids=["epoch", "none"])
+def test_a_worker_logs_the_newest_jobs_that_it_cannot_report(scripted: ScriptedBroker, work: Start, tmp_path: Path, epoch: int | None) -> None:
+    worker = work()
+    stream = scripted.next_stream()
+    stream.begin(worker, 0, "job/hang1", epoch=epoch)
+    first = 1
+    while first < 120:
+        first += sum(result.consumed for result in stream.run(dict.fromkeys(range(first, 120), "quick")))
+    scripted.is_down = True
+    stream.end()
+    scripted.wait_for_refusals(1)
+    (tmp_path / "1").touch()
+    assert unreported(worker.finish()) == [(120, [0, *range(119, 20, -1)])]

@@ -87,6 +87,17 @@ def test_unconfirmed_results_last_10_minutes_or_until_15_seconds_after_a_push():
     assert (unconfirmed.current(602), unconfirmed.has_any(602)) == ([], False)
 
 
+def test_unconfirmed_results_age_only_while_a_stream_is_open() -> None:
+    unconfirmed = Unconfirmed()
+    unconfirmed.merge([success(0)], 0)
+    unconfirmed.set_paused(True, 100)
+    unconfirmed.add(success(1000, count=2, partition=1))
+    assert unconfirmed.has_any(5000)
+    assert unconfirmed.unreported(5000) == ["1-1-0", "1-1-1"]
+    unconfirmed.set_paused(False, 5000)
+    assert [times(unconfirmed.current(now)) for now in (5499, 5599, 5601)] == [[0, 1000], [1000], []]
+
+
 def test_a_report_has_the_newest_results_that_fit():
     failed, consumed = _finished.encode([*scattered(0), failure(1)])
     assert 0 <= (768 << 10) - len(failed) - len(consumed) < 12
@@ -107,6 +118,27 @@ def test_a_full_report_fits_in_an_attach_on_a_shared_connection(queue, task_coun
     subscriber = queue.subscribe("s", print)
     results = scattered(time.monotonic())
     call_soon(lose_the_stream)
+    wait(lambda: subscriber._streams.attach_count > 1)
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_the_most_names_fit_in_an_attach_with_a_full_report(queue, is_shared: bool) -> None:
+    def name_jobs_and_lose_the_stream() -> None:
+        dispatcher = subscriber._dispatcher
+        for stream in subscriber._streams.open:
+            stream.connection.close()
+        dispatcher.orphans.streams.clear()
+        dispatcher.handover.unconfirmed.merge(results, time.monotonic())
+        for push in pushes:
+            dispatcher.orphans.add(push)
+            dispatcher.orphans.finish(push)
+
+    if is_shared:
+        queue.subscribe("other", print)
+    subscriber = queue.subscribe("s", print)
+    results = scattered(time.monotonic())
+    pushes = [push_of("a") for _ in range(12_000)]
+    call_soon(name_jobs_and_lose_the_stream)
     wait(lambda: subscriber._streams.attach_count > 1)
 
 

@@ -271,8 +271,18 @@ def test_a_signal_drains_every_process(start, said, broker, queue, tmp_path, kil
     kill(worker.pid, signal.SIGINT)
     wait(lambda: len(set(said("stopping"))) == 2)
     (tmp_path / "gate").touch()
-    errors_of(worker, 0)
+    assert "could not report" not in errors_of(worker, 0)
     wait_until_consumed(broker)
+
+
+def test_a_drain_without_a_broker_logs_its_finished_jobs(start, said, broker, queue, tmp_path: Path) -> None:
+    worker = start("shop:tasks")
+    job_id = queue.put("slow", "").job_id
+    said("slow")
+    worker.terminate()
+    broker.kill()
+    (tmp_path / "gate").touch()
+    assert errors_of(worker, 0).count(f"they may run again: total 1, job ids {job_id}\n") == 1
 
 
 def test_a_later_signal_ends_the_drain(start, said, queue):

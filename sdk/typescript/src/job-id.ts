@@ -8,7 +8,7 @@ const STAMP_HEADER = "hq-delayed";
 const STAMP = /^([0-9a-f]{12}([0-9a-f]{4})[0-9a-f]{16})(?:\.(\d+))?$/;
 const MAX_INDEX = 2 ** 32 - 1;
 
-function storedJobId(partition: number, id: string): string {
+export function storedJobId(partition: number, id: string): string {
   return `${partition}-${id.replace(":", "-")}`;
 }
 

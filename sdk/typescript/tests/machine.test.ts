@@ -85,7 +85,7 @@ test("a job that has moved is named everywhere, and withdrawn from the others wh
   receive(first, 0, { pushes: [push(1, [0, 1])] });
   starts.claim(0, 0);
   receive(first, 50, { moved: [1] });
-  const job = { id: -1, partition: 0, ids: ["1:0"], attempt: 1, runningMs: 50 };
+  const job = { id: -1, partition: 0, ids: ["1:0"], attempt: 1, runningMs: 50, epoch: undefined, hasEnded: false };
   assert.deepEqual([first.take(50)?.running, second.take(50)?.running], [[job], [job]]);
   receive(second, 60, { cancelled: [-1] });
   assert.deepEqual([first.take(60)?.results, second.take(60)], [[{ id: -1, consumed: 0, kept: 0 }], undefined]);
@@ -146,11 +146,11 @@ test("a partial result that is collected after its stream has ended stays in the
   machine.progressed(0, 2, 10);
   assert.deepEqual(machine.jobsToReport(10), {
     finished: [{ partition: 0, epoch: 7n, runs: [1, 0, 1], weight: 1 }],
-    running: [{ id: -1, partition: 0, ids: ["1:1", "1:2"], attempt: 1, runningMs: 10 }],
+    running: [{ id: -1, partition: 0, ids: ["1:1", "1:2"], attempt: 1, runningMs: 10, epoch: 7n, hasEnded: false }],
   });
 });
 
-test("a result is kept for 15 s on a stream, and for 10 minutes after it", () => {
+test("a result is kept for 15 s on a stream, and then for 10 minutes with an open stream", () => {
   for (const [lostAt, waitMs, isKept] of [
     [14_999, 599_999, true],
     [14_999, 600_000, false],
@@ -159,8 +159,23 @@ test("a result is kept for 15 s on a stream, and for 10 minutes after it", () =>
     const { machine, lane } = setUpJob([0]);
     machine.finished(0, 1, undefined, 0);
     machine.lost(lane, false, lostAt);
-    assert.equal(machine.hasJobsToReport(lostAt + waitMs), isKept);
+    const openedAt = 3_600_000;
+    machine.opened(new Lane(1000, openedAt), machine.jobsToReport(openedAt), openedAt);
+    assert.equal(machine.hasJobsToReport(openedAt + waitMs), isKept);
   }
+});
+
+test("a result outlasts its name while no stream is open, and is unreported until a broker has had it for 15 s", () => {
+  const { machine, lane } = setUpJob([0]);
+  machine.lost(lane, false, 0);
+  machine.finished(0, 1, undefined, 0);
+  const registered = machine.jobsToReport(600_000);
+  assert.deepEqual(registered, { running: [], finished: [{ partition: 0, epoch: 7n, runs: [1, 0, 1], weight: 1 }] });
+  assert.deepEqual(machine.unreported(600_000), ["0-1-0"]);
+  const next = new Lane(1000, 600_000);
+  machine.opened(next, registered, 600_000);
+  machine.lost(next, false, 615_000);
+  assert.deepEqual(machine.unreported(615_000), []);
 });
 
 test("a stream gets the results that became unconfirmed during its attach", () => {

@@ -111,6 +111,14 @@ impl Finished {
         self.runs.iter().map(|run| run.origin.partition)
     }
 
+    /// The partitions and ids of the results that are younger than `age`.
+    pub(super) fn younger_than(&self, age: Duration, now: Instant) -> impl Iterator<Item = (i16, MessageId)> {
+        self.runs.iter().filter(move |run| now - run.added < age).flat_map(|run| {
+            let sequences = (run.first.sequence..=i16::MAX).take(run.count.into());
+            sequences.map(move |sequence| (run.origin.partition, MessageId::new(run.first.timestamp, sequence)))
+        })
+    }
+
     /// Adds the messages that `answer` reports as consumed, failed or rejected.
     pub(super) fn record(&mut self, messages: Answered<impl Iterator<Item = MessageId>>, answer: &Answer, now: Instant) {
         let Answered { origin, mut ids, attempt } = messages;

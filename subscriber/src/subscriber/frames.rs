@@ -175,6 +175,8 @@ pub(super) struct JobName {
     pub(super) partition: i16,
     pub(super) ids: Vec<MessageId>,
     pub(super) attempt: u32,
+    /// The epoch of its original push.
+    pub(super) epoch: Option<i64>,
     pub(super) since: Instant,
     pub(super) finished: Option<Instant>,
 }
@@ -182,7 +184,8 @@ pub(super) struct JobName {
 impl JobName {
     pub(super) fn to_wire(&self, id: i64) -> TRunningJob {
         let ids: Vec<_> = self.ids.iter().map(|id| TMessageID::new(id.timestamp, id.sequence)).collect();
-        TRunningJob::new(id, self.partition, ids, self.running_ms(), i32::try_from(self.attempt).unwrap_or(i32::MAX), None, None)
+        let attempt = i32::try_from(self.attempt).unwrap_or(i32::MAX);
+        TRunningJob::new(id, self.partition, ids, self.running_ms(), attempt, self.epoch, self.finished.map(|_| true))
     }
 
     pub(super) fn running_ms(&self) -> i64 {
@@ -220,6 +223,12 @@ impl ConsumerFrames {
         }
         number(&mut out, 4, Kind::I64, job.running_ms());
         number(&mut out, 5, Kind::I32, job.attempt.into());
+        if let Some(epoch) = job.epoch {
+            number(&mut out, 6, Kind::I64, epoch);
+        }
+        if job.finished.is_some() {
+            Binary::write_bool_field(&mut out, true, 7, 0);
+        }
         Binary::write_end(&mut out);
         Binary::write_end(&mut out);
         self.leading.push(out.into());

@@ -69,6 +69,7 @@ impl Job {
             partition: self.messages.first().map_or(0, |message| message.partition),
             ids: self.held().iter().map(|message| message.id).collect(),
             attempt: self.attempt(),
+            epoch: self.delivery.epoch,
             since: self.since,
             finished: None,
         };
@@ -79,7 +80,6 @@ impl Job {
             .map(|message| String::from_utf8_lossy(&message.topic).into_owned());
         Orphan {
             name,
-            epoch: self.delivery.epoch,
             abandoned: self.delivery.abandoned.clone(),
             progress,
             bytes: self.bytes.clone(),

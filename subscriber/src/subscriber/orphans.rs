@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use hqueue_protocol::JobId;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{Attach, AttachArgs, Method};
 use hqueue_protocol::wire::Protocol;
@@ -19,7 +20,7 @@ use crate::message::Message;
 use crate::progress::Progress;
 
 const KEEP_RESULT: Duration = Duration::from_secs(600);
-/// More than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs.
+/// More than a worker has slots, and few enough for a registration. Beyond it the names of finished jobs are forgotten.
 const MAX_JOBS: usize = 12_000;
 /// How long after its last job a worker that is leaving tries to report its results. This is enough for a broker to restart.
 const REPORT_WINDOW: Duration = Duration::from_secs(5);
@@ -36,8 +37,6 @@ pub(super) struct Registered {
 #[derive(Debug)]
 pub(super) struct Orphan {
     pub(super) name: JobName,
-    /// The epoch of its original push.
-    pub(super) epoch: Option<i64>,
     pub(super) abandoned: CancellationToken,
     pub(super) progress: Arc<Progress>,
     /// The size of its push, which its task keeps alive.
@@ -58,6 +57,13 @@ impl Orphan {
         self.name.ids.iter().take(self.progress.close().saturating_sub(self.progress.reported())).next_back().copied()
     }
 
+    /// Its messages, if their results have to be remembered.
+    fn to_remember(&self) -> Option<Answered<impl Iterator<Item = MessageId>>> {
+        let epoch = self.name.epoch.filter(|_| !self.abandoned.is_cancelled())?;
+        let origin = Origin { partition: self.name.partition, epoch };
+        Some(Answered { origin, ids: self.name.ids.iter().copied(), attempt: self.name.attempt })
+    }
+
     fn tell(&self, id: i64, stream: &Outbox, is_named: bool) {
         stream.send(|frames| {
             if !is_named {
@@ -66,11 +72,8 @@ impl Orphan {
             self.result.iter().for_each(|result| frames.add(id, result));
         });
         if let Some(result) = &self.result
-            && let Some(epoch) = self.epoch
-            && !self.abandoned.is_cancelled()
+            && let Some(messages) = self.to_remember()
         {
-            let origin = Origin { partition: self.name.partition, epoch };
-            let messages = Answered { origin, ids: self.name.ids.iter().copied(), attempt: self.name.attempt };
             stream.remember(messages, result, Instant::now());
         }
     }
@@ -136,6 +139,7 @@ impl Orphans {
     /// Tells a new stream the results, and what has changed since its registration.
     pub(super) fn introduce(&mut self, stream: &Arc<Outbox>, mut registered: Registered) {
         self.streams.push(Arc::clone(stream));
+        self.unconfirmed.resume(Instant::now());
         if registered.unconfirmed_version != self.unconfirmed.version {
             stream.report_finished(self.unconfirmed.current(Instant::now()));
         }
@@ -150,6 +154,9 @@ impl Orphans {
         self.streams.retain(|other| !Arc::ptr_eq(other, stream));
         self.is_reported = is_detached && stream.is_empty() && !self.has_running();
         let now = Instant::now();
+        if self.streams.is_empty() {
+            self.unconfirmed.pause(now);
+        }
         let results = stream.take_recent(now);
         if !self.is_reported && !results.is_empty() {
             self.streams.iter().for_each(|other| other.report_finished(&results));
@@ -175,7 +182,12 @@ impl Orphans {
 
     pub(super) fn finish(&mut self, id: i64, result: Answer) {
         if let Some(job) = self.jobs.get_mut(&id) {
-            (job.result, job.name.finished) = (Some(result), Some(Instant::now()));
+            let now = Instant::now();
+            if let Some(messages) = job.to_remember() {
+                self.unconfirmed.add_answer(messages, &result, now);
+            }
+            job.result = Some(result);
+            job.name.finished = Some(now);
             self.streams.iter().for_each(|stream| job.tell(id, stream, true));
         }
     }
@@ -213,10 +225,26 @@ impl Orphans {
         self.jobs.retain(|_, job| job.result.is_none() || job.name.partition != partition);
     }
 
-    /// The subscriber has ended, so no broker will hear of its jobs again.
-    pub(super) fn close(&mut self) {
+    /// The finished jobs whose results may have reached no broker, newest first.
+    fn unreported(&self) -> Vec<JobId> {
+        if self.is_closed || self.is_reported || !self.streams.is_empty() {
+            return Vec::new();
+        }
+        let mut messages: Vec<_> = self.unconfirmed.unreported(Instant::now()).collect();
+        for (_, job) in self.current().filter(|(_, job)| job.result.is_some() && job.name.epoch.is_none()) {
+            messages.extend(job.name.ids.iter().map(|id| (job.name.partition, *id)));
+        }
+        let mut seen = BTreeSet::new();
+        let distinct = messages.into_iter().rev().filter(|message| seen.insert(*message));
+        distinct.map(|(partition, id)| JobId::of_message(partition, id, None)).collect()
+    }
+
+    /// The subscriber has ended, so no broker will hear of its jobs again. The first call returns those that it could not report.
+    pub(super) fn close(&mut self) -> Vec<JobId> {
+        let unreported = self.unreported();
         self.is_closed = true;
         self.streams.clear();
         self.jobs.values().for_each(|job| job.abandoned.cancel());
+        unreported
     }
 }

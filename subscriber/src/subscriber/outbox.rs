@@ -10,7 +10,7 @@ use super::finished::{Answered, Finished, MAX_REPORT_BYTES};
 use super::frames::{Answer, ConsumerFrames};
 
 /// Covers the time until a broker stores a result, and the time that it takes to notice a dead connection.
-const KEEP_RECENT: Duration = Duration::from_secs(15);
+pub(super) const KEEP_RECENT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {

@@ -222,7 +222,9 @@ impl Pushes {
     fn release(&self, state: &mut State, id: i64) {
         let mut orphans = self.consumer.orphans.lock();
         if let Some(job) = state.unconfirmed.remove(&id) {
-            let orphan_id = orphans.add(job.orphan());
+            let mut orphan = job.orphan();
+            orphan.name.finished = Some(Instant::now());
+            let orphan_id = orphans.add(orphan);
             orphans.finish(orphan_id, job.answer(Ok(())));
         } else if let Some(mut job) = state.awaited.remove(&id) {
             if self.worker.is_some() && self.drop_unstarted(&mut job) {

@@ -20,6 +20,8 @@ use crate::error::Error;
 
 /// How long unregistering or detaching may take, including the pushes in flight.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Keeps a line of the log to about 2 KiB.
+const MAX_LOGGED_JOBS: usize = 100;
 
 #[derive(Debug)]
 pub(super) struct Running {
@@ -80,8 +82,20 @@ impl Running {
     }
 
     fn end(&self) {
+        let unreported = self.consumer.orphans.lock().close();
+        if !unreported.is_empty() {
+            let Monitor { queue, subscriber, .. } = &*self.monitor;
+            let total = unreported.len();
+            let job_ids = unreported.iter().take(MAX_LOGGED_JOBS).map(ToString::to_string).collect::<Vec<_>>().join(" ");
+            tracing::warn!(
+                queue,
+                subscriber,
+                total,
+                job_ids,
+                "could not report finished jobs to a broker, so they may run again"
+            );
+        }
         self.monitor.stopped(None);
-        self.consumer.orphans.lock().close();
         self.consumer.drain();
         self.leave.cancel();
         self.abort.cancel();

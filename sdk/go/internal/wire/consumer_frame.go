@@ -53,6 +53,9 @@ type RunningJob struct {
 	IDs       []ID
 	RunningMs int64
 	Attempt   int
+	// Epoch is that of the original push, or zero if it had none.
+	Epoch    int64
+	HasEnded bool
 }
 
 func (job RunningJob) fields() Fields {
@@ -60,7 +63,9 @@ func (job RunningJob) fields() Fields {
 		I16(RunningJobPartitionID, job.Partition).
 		Structs(RunningJobIDs, each(job.IDs, ID.Fields)...).
 		I64(RunningJobRunningMs, job.RunningMs).
-		I32(RunningJobAttempt, job.Attempt)
+		I32(RunningJobAttempt, job.Attempt).
+		OptionalI64(RunningJobEpoch, job.Epoch).
+		Flag(RunningJobEnded, job.HasEnded)
 }
 
 // RunningJobs appends a list of TRunningJob unless it is empty.

@@ -44,7 +44,7 @@ func TestEachResultCountsFromThePreviousOne(t *testing.T) {
 	}
 }
 
-func TestResultsStopAgeingWhenTheirStreamEnds(t *testing.T) {
+func TestUnconfirmedResultsAgeOnlyWhileAStreamIsOpen(t *testing.T) {
 	r := newRig(t, 1)
 	s := r.attach()
 	r.Finish(r.begin(s, 1), wire.Verdict{}, r.now)
@@ -52,13 +52,35 @@ func TestResultsStopAgeingWhenTheirStreamEnds(t *testing.T) {
 	r.Finish(r.begin(s, 2), wire.Verdict{}, r.now)
 	r.pass(14 * time.Second)
 	r.Lost(s, false, r.now)
-	r.pass(10*time.Minute - time.Second)
+	r.pass(time.Hour)
+	s = r.attach()
+	r.pass(time.Minute)
+	r.Lost(s, false, r.now)
+	if got := r.Unreported(r.now); len(got) > 0 {
+		t.Errorf("a broker has had %v for a minute", got)
+	}
+	r.pass(time.Hour)
+	r.attach()
+	r.pass(9*time.Minute - time.Second)
 	if got := timestampsOf(r.Register(r.now).Finished); !slices.Equal(got, []int64{2}) {
 		t.Error(got)
 	}
 	r.pass(time.Second)
 	if r.HasJobToReport(r.now) {
 		t.Error("a result was kept for more than 10 minutes")
+	}
+}
+
+func TestAResultOutlastsItsNameWhileNoStreamIsOpen(t *testing.T) {
+	r := newRig(t, 1)
+	s := r.attach()
+	job := r.begin(s, 1)
+	r.Lost(s, false, r.now)
+	r.Finish(job, wire.Verdict{}, r.now)
+	r.pass(10 * time.Minute)
+	got := r.Register(r.now)
+	if len(got.Running) > 0 || !slices.Equal(timestampsOf(got.Finished), []int64{1}) || got.Finished[0].Epoch != 7 {
+		t.Errorf("%+v", got)
 	}
 }
 

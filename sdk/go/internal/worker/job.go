@@ -88,9 +88,16 @@ func (job *Job) held() []wire.Message {
 
 func (job *Job) name(now time.Time) wire.RunningJob {
 	name := wire.RunningJob{PushID: job.push.ID, Partition: job.Partition, RunningMs: now.Sub(job.since).Milliseconds(), Attempt: job.attemptAt(job.reported)}
+	name.Epoch = job.push.Epoch
 	for _, message := range job.held() {
 		name.IDs = append(name.IDs, message.ID)
 	}
+	return name
+}
+
+func (job *Job) endedName(now time.Time) wire.RunningJob {
+	name := job.name(now)
+	name.HasEnded = true
 	return name
 }
 

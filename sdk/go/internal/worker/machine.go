@@ -70,6 +70,8 @@ type Machine struct {
 	lastJobEnded time.Time
 	// mayOweResults means that a stream has broken or an orphan has finished since a broker last completed a detach.
 	mayOweResults bool
+	// isReported is the opposite, except that it stays false when a drain stops waiting for a broker.
+	isReported bool
 }
 
 // New returns a worker that runs up to limit jobs at a time.
@@ -217,14 +219,14 @@ func (m *Machine) answer(job *Job, verdict wire.Verdict, now time.Time) {
 	records := job.records(verdict)
 	s := job.stream
 	if s == nil {
-		m.publish(report{job.name(now), result, records, now}, now)
+		m.publish(report{job.endedName(now), result, records, now}, now)
 		return
 	}
 	s.forget(job)
 	m.send(s, result)
 	s.remember(records, now)
 	if job.isSlow && verdict.Failure == 0 {
-		s.slowSuccesses = append(s.slowSuccesses, report{job.name(now), result, records, now})
+		s.slowSuccesses = append(s.slowSuccesses, report{job.endedName(now), result, records, now})
 	}
 }
 

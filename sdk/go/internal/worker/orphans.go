@@ -7,7 +7,7 @@ import (
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
-// maxNames is more than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs.
+// maxNames is more than a worker has slots, and few enough for a registration. Beyond it the names of finished jobs are forgotten.
 const maxNames = 12_000
 
 // A report is a finished job whose result a broker may have missed.
@@ -97,7 +97,10 @@ func (m *Machine) publish(finished report, now time.Time) {
 		m.sendReport(s, finished, now)
 	}
 	m.reports = append(m.reports[max(0, len(m.reports)+len(m.active)+1-maxNames):], finished)
+	// The result may outlast its name. An attach in progress still gets it under that name.
+	m.unconfirmed.add(now, finished.records...)
 	m.mayOweResults = true
+	m.isReported = false
 }
 
 func (m *Machine) sendReport(s *Stream, finished report, now time.Time) {

@@ -51,6 +51,7 @@ func (m *Machine) Attached(registration Registration, heartbeat time.Duration, n
 	s := &Stream{heartbeat: heartbeat, jobs: map[int64]*Job{}, slots: MaxConcurrency, announcedSlots: MaxConcurrency, lastSent: registration.sentAt}
 	s.partitions = map[int]int{}
 	m.streams = append(m.streams, s)
+	m.unconfirmed.resume(now)
 	if registration.version != m.unconfirmed.version {
 		m.sendFinished(s, m.unconfirmed.list(now))
 	}
@@ -64,6 +65,9 @@ func (m *Machine) Attached(registration Registration, heartbeat time.Duration, n
 // Lost handles the end of a stream. isOrderly means that the broker has closed it without an error.
 func (m *Machine) Lost(s *Stream, isOrderly bool, now time.Time) {
 	m.streams = without(m.streams, s)
+	if len(m.streams) == 0 {
+		m.unconfirmed.pause(now)
+	}
 	hasDetached := m.isDraining && !s.frame.Detach
 	hasAnswered := len(s.jobs) == 0 && s.Unsent() == 0 && !m.HasRunningOrphan()
 	isStored := isOrderly && hasDetached && hasAnswered
@@ -81,6 +85,7 @@ func (m *Machine) Lost(s *Stream, isOrderly bool, now time.Time) {
 		}
 	}
 	m.mayOweResults = !isStored
+	m.isReported = isStored
 }
 
 // TakeFrame returns what to send on a stream now. It must also be called once in every heartbeat interval.

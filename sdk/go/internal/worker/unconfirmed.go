@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"slices"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/wire"
@@ -19,10 +20,41 @@ type unconfirmed struct {
 	partitions map[int]bool
 	// version changes when results are added, which shows that an attach in progress lacks them.
 	version int
+	// pausedAt is when the last stream ended, or zero while one is open. pausedFor is the total length of the earlier pauses.
+	pausedAt  time.Time
+	pausedFor time.Duration
+}
+
+// clock returns the time by which results age. It stands still while no stream is open.
+func (u *unconfirmed) clock(now time.Time) time.Time {
+	if !u.pausedAt.IsZero() {
+		now = u.pausedAt
+	}
+	return now.Add(-u.pausedFor)
+}
+
+func (u *unconfirmed) pause(now time.Time) {
+	u.pausedAt = now
+}
+
+func (u *unconfirmed) resume(now time.Time) {
+	u.pausedFor = now.Sub(u.clock(now))
+	u.pausedAt = time.Time{}
+}
+
+func (u *unconfirmed) add(now time.Time, records ...*record) {
+	for _, each := range records {
+		u.partitions[each.Partition] = true
+	}
+	u.results.add(u.clock(now), records...)
+}
+
+func (u *unconfirmed) expire(now time.Time) {
+	u.results.expire(rememberFor, u.clock(now))
 }
 
 func (u *unconfirmed) list(now time.Time) []wire.FinishedJobs {
-	u.results.expire(rememberFor, now)
+	u.expire(now)
 	return u.results.list()
 }
 
@@ -30,7 +62,7 @@ func (u *unconfirmed) list(now time.Time) []wire.FinishedJobs {
 func (u *unconfirmed) confirm(s *Stream, partition int, now time.Time) {
 	if u.partitions[partition] {
 		delete(u.partitions, partition)
-		u.results.expire(rememberFor, now)
+		u.expire(now)
 		s.remember(u.results.take(partition), now)
 	}
 }
@@ -48,8 +80,7 @@ func (m *Machine) keepResults(ended *Stream, now time.Time) {
 	}
 	m.unconfirmed.version++
 	for _, each := range ended.recent.entries {
-		m.unconfirmed.partitions[each.Partition] = true
-		m.unconfirmed.results.add(now, each.record)
+		m.unconfirmed.add(now, each.record)
 	}
 	list := ended.recent.list()
 	for _, s := range m.streams {
@@ -67,11 +98,59 @@ func (m *Machine) sendFinished(s *Stream, list []wire.FinishedJobs) {
 // HasJobToReport reports whether an owner may be waiting to hear of a running or finished job.
 func (m *Machine) HasJobToReport(now time.Time) bool {
 	m.expireReports(now)
-	m.unconfirmed.results.expire(rememberFor, now)
+	m.unconfirmed.expire(now)
 	return len(m.reports) > 0 || !m.unconfirmed.results.isEmpty() || m.HasRunningOrphan()
 }
 
 // OwesResults reports whether a draining worker should stay and attach, because its last results may have reached no broker.
 func (m *Machine) OwesResults(now time.Time) bool {
 	return m.mayOweResults && now.Sub(m.lastJobEnded) < reportWithin && m.HasJobToReport(now)
+}
+
+// A JobID identifies a stored message within its queue.
+type JobID struct {
+	Partition int
+	ID        wire.ID
+}
+
+// Unreported returns the finished jobs whose results may have reached no broker, newest first.
+func (m *Machine) Unreported(now time.Time) []JobID {
+	if m.isReported || len(m.streams) > 0 {
+		return nil
+	}
+	jobs := m.unconfirmed.unreported(now)
+	m.expireReports(now)
+	for _, finished := range m.reports {
+		if finished.name.Epoch == 0 {
+			for _, id := range finished.name.IDs {
+				jobs = append(jobs, JobID{finished.name.Partition, id})
+			}
+		}
+	}
+	var distinct []JobID
+	seen := map[JobID]bool{}
+	for _, job := range slices.Backward(jobs) {
+		if !seen[job] {
+			seen[job] = true
+			distinct = append(distinct, job)
+		}
+	}
+	return distinct
+}
+
+// unreported returns the jobs whose results no broker has had for long enough to store them.
+func (u *unconfirmed) unreported(now time.Time) (jobs []JobID) {
+	for _, each := range u.results.entries {
+		if u.clock(now).Sub(each.addedAt) >= recentFor {
+			continue
+		}
+		for _, run := range each.Runs {
+			id := run.First
+			for range run.Count {
+				jobs = append(jobs, JobID{each.Partition, id})
+				id.Sequence++
+			}
+		}
+	}
+	return jobs
 }

@@ -82,7 +82,8 @@ class Dispatcher:
             if push_id < 0:
                 self.orphans.name_again(stream, push_id)
             elif push := stream.unconfirmed.pop(push_id, None):
-                self.orphans.add(push)
+                self.orphans.add(push, has_ended=True)
+                push.remember_result(self.handover.unconfirmed, time.monotonic())
                 self.orphans.finish(push)
             elif push := stream.unanswered.pop(push_id, None):
                 if stream.is_worker and push in self.member.running and not push.job.is_abandoned:

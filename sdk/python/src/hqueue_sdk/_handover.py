@@ -43,11 +43,19 @@ class Handover:
             return 0
         return max(0, self.last_job_ended + _LINGER_SECONDS - time.monotonic())
 
+    def unreported(self) -> list[str]:
+        """Returns the ids of the finished jobs whose results may have reached no broker, newest first."""
+        if not self._is_owed:
+            return []
+        ids = self.unconfirmed.unreported(time.monotonic()) + self._orphans.ended_without_epoch()
+        return list(dict.fromkeys(reversed(ids)))
+
     def report(self) -> Report:
         return Report(self._orphans.names(), self.unconfirmed.current(time.monotonic()), self._losses)
 
     def introduce(self, stream: Stream, registered: Report) -> None:
         """Tells a new stream what has happened since its registration was made."""
+        self.unconfirmed.set_paused(False, time.monotonic())
         if registered.losses != self._losses:
             stream.report_finished(_finished.encode(self.unconfirmed.current(time.monotonic())))
         self._orphans.introduce(stream, set(registered.running))
@@ -57,9 +65,10 @@ class Handover:
         """Passes on the results of a stream that has ended. This must precede the naming of its jobs."""
         others = self._orphans.streams
         others.discard(stream)
+        now = time.monotonic()
+        self.unconfirmed.set_paused(not others, now)
         if stream.is_drained and not self._orphans.has_running():
             return
-        now = time.monotonic()
         self._is_owed = not others
         if results := stream.recent.current(now):
             self._losses += 1
@@ -72,7 +81,8 @@ class Handover:
         """Answers a named job. Its result is unconfirmed from the start, because it is not known which broker needs it."""
         orphan.remember_result(self.unconfirmed, now)
         self._orphans.finish(orphan)
-        self._is_owed = not self._orphans.streams
+        if not orphan.job.is_abandoned:
+            self._is_owed = not self._orphans.streams
 
     def _has_any(self) -> bool:
         return self.unconfirmed.has_any(time.monotonic()) or self._orphans.has_any()

@@ -3,14 +3,14 @@
 import time
 from collections.abc import Callable
 
-from . import _encode, _fields
-from ._encode import I16, I32, I64, STOP, STRUCT
+from . import _encode, _fields, _job_id
+from ._encode import BOOL, I16, I32, I64, STOP, STRUCT
 from ._push import Push
 from ._stream import Stream
 
 _KEEP_RESULT_SECONDS = 600
 _MAX_JOBS = 12_000
-"""More than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs."""
+"""More than a worker has slots, and few enough for a registration. Beyond it the names of finished jobs are forgotten."""
 
 
 def _withdrawal(job_id: int) -> bytes:
@@ -27,6 +27,8 @@ class _Orphan:
         self.id = push.id
         self.partition = push.partition
         self.ids = [message.id for message in push.held()]
+        self.epoch = push.epoch
+        self.has_ended = False
         self.result = b""
         self.finished_at = 0.0
         self._attempt = push.held()[0].attempt
@@ -50,6 +52,8 @@ class _Orphan:
             head
             + _encode.number(_fields.RUNNING_JOB_RUNNING_MS, I64, running_ms)
             + _encode.number(_fields.RUNNING_JOB_ATTEMPT, I32, self._attempt)
+            + _encode.number(_fields.RUNNING_JOB_EPOCH, I64, self.epoch or None)
+            + _encode.number(_fields.RUNNING_JOB_ENDED, BOOL, self.has_ended or None)
             + STOP
         )
 
@@ -74,6 +78,11 @@ class Orphans:
         """Returns the jobs for a new stream's registration."""
         return {orphan.id: orphan.name() for orphan in self._current()}
 
+    def ended_without_epoch(self) -> list[str]:
+        """Returns the ids of the jobs whose results can be reported only under their names."""
+        ended = [orphan for orphan in self._current() if orphan.has_ended and not orphan.epoch]
+        return [_job_id.of_stored(orphan.partition, each.timestamp, each.sequence) for orphan in ended for each in orphan.ids]
+
     def introduce(self, stream: Stream, registered: set[int]) -> None:
         """Tells a new stream the results, and the jobs that its registration did not have."""
         self.streams.add(stream)
@@ -86,15 +95,17 @@ class Orphans:
         for job_id in registered - {orphan.id for orphan in self._current()}:
             stream.report(_withdrawal(job_id))
 
-    def add(self, push: Push) -> None:
+    def add(self, push: Push, has_ended: bool = False) -> None:
         push.id = self._last_id = self._last_id - 1
         orphan = self._running[push] = _Orphan(push)
+        orphan.has_ended = has_ended
         del self._finished[: max(0, len(self._running) + len(self._finished) - _MAX_JOBS)]
         for stream in self.streams:
             stream.name(orphan.name())
 
     def finish(self, push: Push) -> None:
         orphan = self._running.pop(push)
+        orphan.has_ended = True
         orphan.result, orphan.finished_at = push.result(), time.monotonic()
         for stream in self.streams:
             stream.report(orphan.result)

@@ -25,6 +25,8 @@ from ._waiting import Changes, within
 
 DEFAULT_CONCURRENCY = 16
 _LAST_RESULTS_SECONDS = 0.5
+_MAX_LOGGED_JOBS = 100
+"""This keeps a line of the log to about 2 KiB."""
 _CALL_TIMEOUT_SECONDS = 10
 """How long the subscription's call timeout is used before it is read again."""
 
@@ -222,12 +224,18 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
                 if self._dispatcher.give_up():
                     await self._changes.until(lambda: not self._streams.open, _LAST_RESULTS_SECONDS)
         finally:
+            self._warn_of_unreported()
             self._streams.close()
             self._health.state = State.STOPPED
             _exit.work.subscribers.discard(self._close)
             self._client._on_stopped(self, self._fatal)
             self._changes.notify()
             self._release()
+
+    def _warn_of_unreported(self) -> None:
+        if ids := self._dispatcher.handover.unreported():
+            listed = " ".join(ids[:_MAX_LOGGED_JOBS])
+            self._health.warn(f"could not report finished jobs to a broker, so they may run again: total {len(ids)}, job ids {listed}")
 
     async def _stopped(self, timeout: float | None = None) -> bool:
         return await self._changes.until(lambda: self._health.state is State.STOPPED, timeout)

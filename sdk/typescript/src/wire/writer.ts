@@ -37,7 +37,8 @@ export class Writer {
   }
 
   /** Adds an i64 that a number might round. */
-  bigint(id: number, value: bigint): this {
+  bigint(id: number, value: bigint | undefined): this {
+    if (value === undefined) return this;
     this.#field(I64, id);
     this.#length = this.#reserve(8).writeBigInt64BE(value, this.#length);
     return this;

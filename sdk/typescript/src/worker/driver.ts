@@ -16,6 +16,8 @@ import { forReservation, type Subscription, type WorkerTask } from "./subscripti
 
 /** A quarter of the time after which a push is slow. */
 const TICK_MS = 50;
+/** Keeps a line of the log to about 2 KiB. */
+const MAX_LOGGED_JOBS = 100;
 
 export class Driver {
   readonly #port: MessagePort;
@@ -217,7 +219,15 @@ export class Driver {
     clearTimeout(this.#ticker);
     this.#cancelDrainTimeout?.();
     for (const group of this.#groups) group.flush();
+    this.#warnOfUnreported();
     const error = this.#fatal ?? failure;
     this.#post({ kind: "stopped", ...(error && { error: toPlain(error) }) });
+  }
+
+  #warnOfUnreported(): void {
+    const ids = this.#groups.flatMap(({ machine }) => machine.unreported(now()));
+    if (ids.length === 0) return;
+    const listed = ids.slice(0, MAX_LOGGED_JOBS).join(" ");
+    this.#health.log("warn", `could not report finished jobs to a broker, so they may run again: total ${ids.length}, job ids ${listed}`);
   }
 }

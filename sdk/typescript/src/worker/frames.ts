@@ -56,6 +56,8 @@ export function encodeJob(job: NamedJob): Buffer {
     .structs(F.RUNNING_JOB_IDS, job.ids.map(encodeId))
     .i64(F.RUNNING_JOB_RUNNING_MS, job.runningMs)
     .i32(F.RUNNING_JOB_ATTEMPT, job.attempt)
+    .bigint(F.RUNNING_JOB_EPOCH, job.epoch || undefined)
+    .bool(F.RUNNING_JOB_ENDED, job.hasEnded || undefined)
     .finish();
 }
 

@@ -1,6 +1,7 @@
 // A bounded list of results, and its encoding as TFinishedJobs. Dropping a result can only cause a repeat.
 
 import * as F from "../fields";
+import { storedJobId } from "../job-id";
 import { Writer } from "../wire/writer";
 import { head } from "./failure";
 import { attemptAt, BUSY, type Push, type Result } from "./push";
@@ -60,6 +61,15 @@ function runsOf({ timestamps, sequences }: Push, from: number, end: number): num
   return runs;
 }
 
+export function jobIdsOf({ partition, runs }: Outcome): string[] {
+  const ids: string[] = [];
+  for (let index = 0; index < runs.length; index += RUN_NUMBERS) {
+    const [timestamp = 0, first = 0, count = 0] = runs.slice(index, index + RUN_NUMBERS);
+    for (let sequence = first; sequence < first + count; sequence += 1) ids.push(storedJobId(partition, `${timestamp}:${sequence}`));
+  }
+  return ids;
+}
+
 export class History {
   readonly #keepMs: number;
   /** Oldest first. The entries before `#first` have been dropped, and are removed in bulk because `shift` copies a long array. */
@@ -79,6 +89,10 @@ export class History {
   list(time: number): Outcome[] {
     this.#trim(time);
     return this.#entries.slice(this.#first).map(({ outcome }) => outcome);
+  }
+
+  youngerThan(ageMs: number, time: number): Outcome[] {
+    return this.#entries.slice(this.#first).flatMap(({ outcome, addedAt }) => (time - addedAt < ageMs ? [outcome] : []));
   }
 
   add(outcomes: readonly Outcome[], time: number): void {

@@ -7,6 +7,7 @@
 //                    +---- 200 ms -------+           |  stream lost or push moved: named to the brokers
 //                       given back                   |  cancelled: abandoned, and hung 1 s later
 
+import { storedJobId } from "../job-id";
 import { outcomesOf } from "./history";
 import { Lane, MAX_CONCURRENCY } from "./lane";
 import { Memory } from "./memory";
@@ -43,8 +44,8 @@ export class Machine {
   readonly #handlers: Handlers;
   readonly #stopsOnHang: boolean;
   readonly #lanes = new Set<Lane>();
-  readonly #orphans = new Orphans(this.#lanes);
   readonly #unconfirmed = new Unconfirmed(this.#lanes);
+  readonly #orphans = new Orphans(this.#lanes, this.#unconfirmed);
   readonly #memory = new Memory();
   /** The runs that have a slot. */
   readonly #slots = new Map<number, Run>();
@@ -94,6 +95,14 @@ export class Machine {
     return { running: this.#orphans.names(time), finished: this.#unconfirmed.list(time) };
   }
 
+  /** The ids of the finished jobs whose results may have reached no broker, newest first. */
+  unreported(time: number): string[] {
+    if (!this.#mayOweResults || this.#lanes.size > 0) return [];
+    const withoutEpoch = this.#orphans.names(time).filter((job) => job.hasEnded && !job.epoch);
+    const named = withoutEpoch.flatMap(({ partition, ids }) => ids.map((id) => storedJobId(partition, id)));
+    return [...new Set([...this.#unconfirmed.unreported(time), ...named].reverse())];
+  }
+
   firstHung(time: number): Run | undefined {
     return [...this.#slots.values()].find((run) => run.isHung(time));
   }
@@ -121,6 +130,7 @@ export class Machine {
 
   opened(lane: Lane, registered: Registered, time: number): void {
     this.#lanes.add(lane);
+    this.#unconfirmed.followLanes(time);
     this.#unconfirmed.introduce(lane, registered.finished, time);
     this.#orphans.introduce(lane, registered.running, time);
     if (this.#isDraining) lane.detach();
@@ -140,6 +150,7 @@ export class Machine {
   /** `isOrderly` means that the broker has closed the stream without an error. */
   lost(lane: Lane, isOrderly: boolean, time: number): void {
     this.#lanes.delete(lane);
+    this.#unconfirmed.followLanes(time);
     this.#line.delete(lane);
     this.#reserved.delete(lane);
     const isStored = isOrderly && this.#isDraining && lane.isSettled && !this.hasRunningOrphans;
@@ -338,10 +349,7 @@ export class Machine {
   #move(lane: Lane, id: number, time: number): void {
     if (id < 0) return this.#orphans.nameAgain(lane, id, time);
     const succeeded = lane.slowSuccesses.get(id);
-    if (succeeded) {
-      this.#orphans.add(succeeded, time);
-      return this.#orphans.finish(succeeded, this.#resultOf(succeeded, succeeded.end, undefined), time);
-    }
+    if (succeeded) return this.#orphans.add(succeeded, time, this.#resultOf(succeeded, succeeded.end, undefined));
     const run = lane.unanswered.get(id);
     if (!run) return;
     this.#unlink(run);

@@ -4,13 +4,14 @@ import { type Outcome, outcomesOf } from "./history";
 import type { Lane } from "./lane";
 import { attemptAt, type NamedJob, type Push, type Result } from "./push";
 import type { Run } from "./run";
+import type { Unconfirmed } from "./unconfirmed";
 
 const KEEP_RESULT_MS = 600_000;
-/** More than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs. */
+/** More than a worker has slots, and few enough for a registration. Beyond it the names of finished jobs are forgotten. */
 const MAX_JOBS = 12_000;
 
 interface Orphan {
-  readonly job: Omit<NamedJob, "runningMs">;
+  readonly job: Omit<NamedJob, "runningMs" | "hasEnded">;
   readonly since: number;
   /** Set while it runs. */
   run: Run | undefined;
@@ -19,12 +20,14 @@ interface Orphan {
 
 export class Orphans {
   readonly #lanes: ReadonlySet<Lane>;
+  readonly #unconfirmed: Unconfirmed;
   readonly #orphans = new Map<number, Orphan>();
   readonly #running = new Map<Run, Orphan>();
   #lastId = 0;
 
-  constructor(lanes: ReadonlySet<Lane>) {
+  constructor(lanes: ReadonlySet<Lane>, unconfirmed: Unconfirmed) {
     this.#lanes = lanes;
+    this.#unconfirmed = unconfirmed;
   }
 
   get hasRunning(): boolean {
@@ -47,9 +50,11 @@ export class Orphans {
     for (const id of ids) lane.report({ id, consumed: 0, kept: 0 });
   }
 
-  add(run: Run, time: number): void {
+  /** A run that has already ended comes with its result. */
+  add(run: Run, time: number, result?: Result): void {
     this.#lastId -= 1;
-    const job = { id: this.#lastId, partition: run.push.partition, ids: run.heldIds(), attempt: attemptAt(run.push.attempt, run.reported) };
+    const { partition, epoch, attempt } = run.push;
+    const job = { id: this.#lastId, partition, epoch, ids: run.heldIds(), attempt: attemptAt(attempt, run.reported) };
     const orphan = { job, since: run.since, run, finished: undefined };
     this.#orphans.set(job.id, orphan);
     this.#running.set(run, orphan);
@@ -57,7 +62,8 @@ export class Orphans {
       if (this.#orphans.size <= MAX_JOBS) break;
       if (finished) this.#orphans.delete(id);
     }
-    for (const lane of this.#lanes) lane.name(nameOf(orphan, time));
+    for (const lane of this.#lanes) lane.name({ ...nameOf(orphan, time), hasEnded: result !== undefined });
+    if (result) this.finish(run, result, time);
   }
 
   finish(run: Run, result: Result, time: number): void {
@@ -66,6 +72,8 @@ export class Orphans {
     this.#running.delete(run);
     orphan.run = undefined;
     orphan.finished = { result: { ...result, id: orphan.job.id }, outcomes: outcomesOf(run.push, run.reported, result), at: time };
+    // The result may outlast its name.
+    this.#unconfirmed.keep(orphan.finished.outcomes, time);
     for (const lane of this.#lanes) answer(orphan, lane, time);
   }
 
@@ -112,5 +120,5 @@ function answer({ finished }: Orphan, lane: Lane, time: number): void {
 }
 
 function nameOf(orphan: Orphan, time: number): NamedJob {
-  return { ...orphan.job, runningMs: Math.round((orphan.finished?.at ?? time) - orphan.since) };
+  return { ...orphan.job, hasEnded: orphan.finished !== undefined, runningMs: Math.round((orphan.finished?.at ?? time) - orphan.since) };
 }

@@ -50,6 +50,9 @@ export interface NamedJob {
   readonly ids: readonly string[];
   readonly runningMs: number;
   readonly attempt: number;
+  /** That of its original push. */
+  readonly epoch: bigint | undefined;
+  readonly hasEnded: boolean;
 }
 
 /** The jobs that an attach reports. */

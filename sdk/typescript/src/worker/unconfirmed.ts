@@ -3,8 +3,8 @@
 // They are sent to every broker until a push shows that the owner of their partition has had its chance to apply them. That owner can
 // crash too, so they then join the recent results of its stream.
 
-import { History, type Outcome } from "./history";
-import type { Lane } from "./lane";
+import { History, jobIdsOf, type Outcome } from "./history";
+import { type Lane, RECENT_MS } from "./lane";
 
 /** This is from "Reporting finished jobs" in docs/protocol.md. */
 const KEEP_MS = 600_000;
@@ -14,24 +14,43 @@ export class Unconfirmed {
   readonly #results = new History(KEEP_MS);
   /** Includes every partition with a result, so that other pushes need not search the list. */
   readonly #partitions = new Set<number>();
+  /** Since when no stream has been open. */
+  #pausedAt: number | undefined;
+  /** The total length of the earlier pauses. */
+  #pausedMs = 0;
 
   constructor(lanes: ReadonlySet<Lane>) {
     this.#lanes = lanes;
   }
 
   isEmpty(time: number): boolean {
-    return this.#results.isEmpty(time);
+    return this.#results.isEmpty(this.#clock(time));
   }
 
   list(time: number): Outcome[] {
-    return this.#results.list(time);
+    return this.#results.list(this.#clock(time));
+  }
+
+  /** The ids of the jobs whose results no broker has had for long enough to store them. */
+  unreported(time: number): string[] {
+    return this.#results.youngerThan(RECENT_MS, this.#clock(time)).flatMap(jobIdsOf);
+  }
+
+  /** Call this when a stream has opened or ended. */
+  followLanes(time: number): void {
+    this.#pausedMs += time - (this.#pausedAt ?? time);
+    this.#pausedAt = this.#lanes.size === 0 ? time : undefined;
+  }
+
+  keep(outcomes: readonly Outcome[], time: number): void {
+    this.#results.add(outcomes, this.#clock(time));
+    for (const { partition } of outcomes) this.#partitions.add(partition);
   }
 
   /** Keeps the results of a stream that has ended, and sends them on the other streams. */
   add(ended: Lane, time: number): void {
     const outcomes = ended.recent.list(time);
-    this.#results.add(outcomes, time);
-    for (const { partition } of outcomes) this.#partitions.add(partition);
+    this.keep(outcomes, time);
     for (const lane of this.#lanes) lane.reportFinished(outcomes);
   }
 
@@ -43,6 +62,11 @@ export class Unconfirmed {
 
   /** Handles a push with messages. */
   confirm(lane: Lane, partition: number, time: number): void {
-    if (this.#partitions.delete(partition)) lane.recent.add(this.#results.take(partition, time), time);
+    if (this.#partitions.delete(partition)) lane.recent.add(this.#results.take(partition, this.#clock(time)), time);
+  }
+
+  /** The time by which results age. It stands still while no stream is open. */
+  #clock(time: number): number {
+    return (this.#pausedAt ?? time) - this.#pausedMs;
   }
 }

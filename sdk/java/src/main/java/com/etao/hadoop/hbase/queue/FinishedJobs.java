@@ -3,6 +3,7 @@ package com.etao.hadoop.hbase.queue;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.nio.ByteBuffer;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import org.apache.thrift.TException;
@@ -93,6 +94,19 @@ final class FinishedJobs implements Encoder.Fields {
 
   private static boolean areConsecutive(MessageID first, MessageID second) {
     return second.getTimestamp() == first.getTimestamp() && second.getSequenceID() == first.getSequenceID() + 1;
+  }
+
+  List<String> jobIds() {
+    List<String> ids = new ArrayList<>();
+    for (ByteBuffer rest = ByteBuffer.wrap(runs); rest.hasRemaining();) {
+      long timestamp = rest.getLong();
+      int first = rest.getShort();
+      int end = first + Short.toUnsignedInt(rest.getShort());
+      for (int sequence = first; sequence < end; sequence++) {
+        ids.add(JobIds.ofStored(partition, new MessageID(timestamp, (short) sequence)));
+      }
+    }
+    return ids;
   }
 
   int encodedBytes() {

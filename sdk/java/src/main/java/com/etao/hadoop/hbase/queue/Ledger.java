@@ -103,14 +103,14 @@ final class Ledger {
   private void move(Replies stream, Predicate<Push> which) {
     for (Push push : unconfirmed) {
       if (push.stream == stream && which.test(push)) {
-        orphans.add(push);
+        orphans.add(push, true);
         orphans.finish(push);
       }
     }
     for (Push push : awaited(stream, which)) {
       if (stream.isWorker && push.isStarted) {
         push.dropUnstarted();
-        orphans.add(push);
+        orphans.add(push, false);
       } else {
         push.isGivenBack = stream.isWorker;
         push.job.isAbandoned = true;

@@ -18,7 +18,7 @@ import org.apache.thrift.TException;
  */
 final class Orphans {
   private static final long KEEP_RESULT_MS = 600_000;
-  /** More than a worker has slots, and few enough for a registration. Beyond it results are forgotten, which merely repeats their jobs. */
+  /** More than a worker has slots, and few enough for a registration. Beyond it the names of finished jobs are forgotten. */
   private static final int MAX_JOBS = 12_000;
   private static final long MAX_PAUSE_MS = 250;
   /** How long after its last job a worker that is leaving tries to report its results. This is enough for a broker to restart. */
@@ -46,8 +46,10 @@ final class Orphans {
     final short partition;
     final Set<MessageID> ids = new LinkedHashSet<>();
     final int attempt;
+    final long epoch;
     final long sinceMs;
     final JobState job;
+    boolean hasEnded;
     Encoder.Fields result;
     List<FinishedJobs> finishedJobs;
     long finishedMs;
@@ -57,6 +59,7 @@ final class Orphans {
       partition = push.partition;
       push.held().forEach(message -> ids.add(message.getId()));
       attempt = push.held().get(0).getAttempt();
+      epoch = push.epoch;
       sinceMs = push.sinceMs;
       job = push.job;
     }
@@ -64,11 +67,20 @@ final class Orphans {
     /** The TRunningJob as of now. */
     Encoder.Fields name() {
       long runningMs = (result == null ? Threads.nowMs() : finishedMs) - sinceMs;
-      return out -> out.i64(FieldIds.RUNNING_JOB_PUSH_ID, id)
-          .i16(FieldIds.RUNNING_JOB_PARTITION_ID, partition)
-          .structs(FieldIds.RUNNING_JOB_IDS, ids, each -> each::write)
-          .i64(FieldIds.RUNNING_JOB_RUNNING_MS, runningMs)
-          .i32(FieldIds.RUNNING_JOB_ATTEMPT, attempt);
+      boolean hadEnded = hasEnded;
+      return out -> {
+        out.i64(FieldIds.RUNNING_JOB_PUSH_ID, id)
+            .i16(FieldIds.RUNNING_JOB_PARTITION_ID, partition)
+            .structs(FieldIds.RUNNING_JOB_IDS, ids, each -> each::write)
+            .i64(FieldIds.RUNNING_JOB_RUNNING_MS, runningMs)
+            .i32(FieldIds.RUNNING_JOB_ATTEMPT, attempt);
+        if (epoch != 0) {
+          out.i64(FieldIds.RUNNING_JOB_EPOCH, epoch);
+        }
+        if (hadEnded) {
+          out.bool(FieldIds.RUNNING_JOB_ENDED, true);
+        }
+      };
     }
 
     void tell(Replies stream, boolean isNamed) {
@@ -119,6 +131,21 @@ final class Orphans {
     return hasRunning() || (!isReported && hasTimeToReport());
   }
 
+  /** The ids of the finished jobs whose results may have reached no broker, newest first. */
+  synchronized Set<String> unreported() {
+    if (isReported || !streams.isEmpty()) {
+      return Collections.emptySet();
+    }
+    List<String> ids = unconfirmed.unreported(Threads.nowMs());
+    for (Orphan orphan : current()) {
+      if (orphan.hasEnded && orphan.epoch == 0) {
+        orphan.ids.forEach(id -> ids.add(JobIds.ofStored(orphan.partition, id)));
+      }
+    }
+    Collections.reverse(ids);
+    return new LinkedHashSet<>(ids);
+  }
+
   private boolean hasRunning() {
     return running.values().stream().anyMatch(orphan -> !orphan.job.isAbandoned);
   }
@@ -139,6 +166,7 @@ final class Orphans {
   /** Tells a new stream the results, and what has changed since its registration. */
   synchronized void introduce(Replies stream, Registered registered) {
     streams.add(stream);
+    unconfirmed.setPaused(false, Threads.nowMs());
     if (registered.unconfirmedVersion != unconfirmedVersion) {
       stream.reportFinished(unconfirmed.report(ResultList.MAX_REPORT_BYTES, Threads.nowMs()));
     }
@@ -152,6 +180,7 @@ final class Orphans {
     streams.remove(stream);
     isReported = isDetached && !hasRunning();
     long nowMs = Threads.nowMs();
+    unconfirmed.setPaused(streams.isEmpty(), nowMs);
     ResultList results = stream.takeRecent();
     if (!isReported && !results.isEmpty(nowMs)) {
       List<FinishedJobs> report = results.report(ResultList.MAX_REPORT_BYTES, nowMs);
@@ -161,9 +190,10 @@ final class Orphans {
     }
   }
 
-  synchronized void add(Push push) {
+  synchronized void add(Push push, boolean hasEnded) {
     push.id = --lastId;
     Orphan orphan = new Orphan(push);
+    orphan.hasEnded = hasEnded;
     running.put(orphan.id, orphan);
     if (running.size() + finished.size() > MAX_JOBS) {
       finished.poll();
@@ -176,6 +206,9 @@ final class Orphans {
     orphan.result = push.result();
     orphan.finishedJobs = push.finishedJobs();
     orphan.finishedMs = Threads.nowMs();
+    orphan.hasEnded = true;
+    // The result may outlast its name. A stream that is being opened still gets it under that name.
+    unconfirmed.add(orphan.finishedJobs, orphan.finishedMs);
     streams.forEach(stream -> orphan.tell(stream, true));
     finished.add(orphan);
   }

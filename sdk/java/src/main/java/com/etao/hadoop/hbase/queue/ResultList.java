@@ -26,7 +26,7 @@ final class ResultList {
   private static final int MAX_IDS = 100_000;
   /** Covers the time until a broker stores a result, and the time that it takes to notice a dead connection. */
   private static final long KEEP_RECENT_MS = 15_000;
-  /** A partition may never push to this worker again, so its results are dropped after a time that outlasts most outages. */
+  /** A partition may never push to this worker again, so its results are dropped after this much time with an open stream. */
   private static final long KEEP_UNCONFIRMED_MS = 600_000;
 
   private static final class Entry {
@@ -45,6 +45,10 @@ final class ResultList {
   /** The partitions that may have results, so that most pushes need no search. */
   private final Set<Short> partitions = new HashSet<>();
   private int weight;
+  /** Null while the results age. */
+  private Long pausedAtMs;
+  /** The total length of the earlier pauses. */
+  private long pausedForMs;
 
   private ResultList(long maxAgeMs) {
     this.maxAgeMs = maxAgeMs;
@@ -60,9 +64,26 @@ final class ResultList {
     return new ResultList(KEEP_UNCONFIRMED_MS);
   }
 
+  /** Stops or continues the ageing of the results. */
+  void setPaused(boolean isPaused, long nowMs) {
+    pausedForMs = nowMs - clockMs(nowMs);
+    pausedAtMs = isPaused ? Long.valueOf(nowMs) : null;
+  }
+
+  private long clockMs(long nowMs) {
+    return (pausedAtMs == null ? nowMs : pausedAtMs) - pausedForMs;
+  }
+
+  /** The ids of the jobs whose results no broker has had for long enough to store them. */
+  List<String> unreported(long nowMs) {
+    List<String> ids = new ArrayList<>();
+    entries.stream().filter(entry -> clockMs(nowMs) - entry.addedMs < KEEP_RECENT_MS).forEach(entry -> ids.addAll(entry.jobs.jobIds()));
+    return ids;
+  }
+
   void add(List<FinishedJobs> results, long nowMs) {
     for (FinishedJobs jobs : results) {
-      entries.add(new Entry(jobs, nowMs));
+      entries.add(new Entry(jobs, clockMs(nowMs)));
       partitions.add(jobs.partition);
       weight += jobs.weight;
     }
@@ -98,7 +119,7 @@ final class ResultList {
   }
 
   private void trim(long nowMs) {
-    while (!entries.isEmpty() && (weight > MAX_IDS || nowMs - entries.peek().addedMs > maxAgeMs)) {
+    while (!entries.isEmpty() && (weight > MAX_IDS || clockMs(nowMs) - entries.peek().addedMs > maxAgeMs)) {
       weight -= entries.remove().jobs.weight;
     }
   }

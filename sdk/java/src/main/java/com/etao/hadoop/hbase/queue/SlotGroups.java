@@ -15,6 +15,10 @@ import java.util.stream.Collectors;
  * brokers see it as one worker. Thread-safe.
  */
 final class SlotGroups {
+  private static final Log LOG = new Log(HQueueSubscriber.class);
+  /** Keeps a line of the log to about 2 KiB. */
+  private static final int MAX_LOGGED_JOBS = 100;
+
   private final class Group {
     final Dispatcher dispatcher;
     final Attachments attachments;
@@ -41,6 +45,7 @@ final class SlotGroups {
   /** The main group comes first. Only the constructor changes the list. */
   private final List<Group> groups = new ArrayList<>();
   private final AtomicBoolean hasStartedReserved = new AtomicBoolean();
+  private final AtomicBoolean isClosed = new AtomicBoolean();
 
   SlotGroups(HQueue queue, Subscription subscription, Handler handler, String label, Consumer<String> onHung,
       Consumer<HQueueException> onFatal) {
@@ -181,7 +186,18 @@ final class SlotGroups {
     groups.forEach(group -> group.dispatcher.answerRunning());
   }
 
+  private void warnOfUnreported() {
+    List<String> ids = groups.stream().flatMap(group -> group.dispatcher.orphans().unreported().stream()).collect(Collectors.toList());
+    if (!ids.isEmpty()) {
+      String listed = ids.stream().limit(MAX_LOGGED_JOBS).collect(Collectors.joining(" "));
+      LOG.warn("{}: could not report finished jobs to a broker, so they may run again: total {}, job ids {}", label, ids.size(), listed);
+    }
+  }
+
   void close() {
+    if (!isClosed.getAndSet(true)) {
+      warnOfUnreported();
+    }
     for (Group group : groups) {
       group.attachments.close();
       group.dispatcher.close();

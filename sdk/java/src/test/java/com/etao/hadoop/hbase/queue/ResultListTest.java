@@ -96,4 +96,17 @@ class ResultListTest {
     assertFalse(list.isEmpty(599_000));
     assertTrue(list.isEmpty(601_000));
   }
+
+  @Test
+  void unconfirmedResultsAgeOnlyWhileAStreamIsOpen() {
+    ResultList list = ResultList.unconfirmed();
+    list.add(consumed(id(1, 0)), 0);
+    list.setPaused(true, 100_000);
+    list.add(consumed(id(2, 0), id(2, 1)), 1_000_000);
+    assertEquals(Arrays.asList("3-2-0", "3-2-1"), list.unreported(5_000_000));
+    list.setPaused(false, 5_000_000);
+    assertEquals(Arrays.asList("2-0 x2", "1-0 x1"), runs(list.report(ResultList.MAX_REPORT_BYTES, 5_499_000)));
+    assertEquals(Collections.singletonList("2-0 x2"), runs(list.report(ResultList.MAX_REPORT_BYTES, 5_599_000)));
+    assertTrue(list.isEmpty(5_601_000));
+  }
 }
