@@ -10,7 +10,7 @@ use hqueue_tests::{Broker, Hand, Meeting, Setup, run};
 use serde_json::{Value, json};
 
 use crate::opened::{Opened, assert_contains, fixture, unpack, unpack_timed};
-use crate::{fifth_release, fourth_release, sixth_release, third_release};
+use crate::{fifth_release, fourth_release, seventh_release, sixth_release, third_release};
 
 /// The JSON documents that a command prints.
 fn output(broker: &Broker, args: &[&str]) -> Vec<Value> {
@@ -148,6 +148,21 @@ fn a_checkpoint_of_the_sixth_release_tells_which_expired_messages_were_selected(
     let setup = Setup { flags: vec!["--push-allow=127.0.0.2".to_owned()], ..Setup::default() };
     let opened = Opened::start(dir.path(), offset + sixth_release::LATER_SECONDS, setup, &[]);
     sixth_release::assert_only_selected_messages_count_as_expired(&opened);
+}
+
+#[test]
+fn a_data_directory_of_the_seventh_release_opens() {
+    seventh_release::assert_opens("e6430ea/standalone.tar.gz", |_| Setup::default());
+}
+
+#[test]
+fn a_backup_of_the_seventh_release_is_verified_and_restored() {
+    seventh_release::assert_opens("e6430ea/backup.tar.gz", verify);
+}
+
+#[test]
+fn a_cluster_of_the_seventh_release_opens_with_its_znodes() {
+    seventh_release::assert_opens("e6430ea/cluster.tar.gz", restore_versioned_znodes);
 }
 
 #[test]

@@ -6,6 +6,8 @@ pub(crate) mod fifth_release;
 pub(crate) mod fourth_release;
 #[path = "../compat/opened.rs"]
 pub(crate) mod opened;
+#[path = "../compat/seventh_release.rs"]
+pub(crate) mod seventh_release;
 #[path = "../compat/sixth_release.rs"]
 pub(crate) mod sixth_release;
 #[path = "../compat/third_release.rs"]
@@ -56,6 +58,17 @@ fn a_dump_of_the_fifth_release_opens() {
 fn a_dump_of_the_sixth_release_opens() {
     let server = Postgres::start();
     sixth_release::assert_opens("e569285/postgres.tar.gz", |dir| {
+        restore(&server, &dir.join("hqueue.dump"));
+        // The failed attempts then have to come from the database.
+        fs::remove_file(dir.join("data/attempts.jsonl")).unwrap();
+        setup(&server.url(), "10s")
+    });
+}
+
+#[test]
+fn a_dump_of_the_seventh_release_opens() {
+    let server = Postgres::start();
+    seventh_release::assert_opens("e6430ea/postgres.tar.gz", |dir| {
         restore(&server, &dir.join("hqueue.dump"));
         // The failed attempts then have to come from the database.
         fs::remove_file(dir.join("data/attempts.jsonl")).unwrap();
