@@ -73,3 +73,41 @@ fn a_handle_is_explained_before_and_after_its_release() {
     http.send("GET", &format!("queues/q/delayed/{soon}.2/explain"), "").problem(404, "has no message 2");
     http.send("GET", "queues/q/delayed/xyz/explain", "").problem(400, "invalid handle");
 }
+
+fn put_named(broker: &Broker) -> String {
+    let put = ["put", "q", "--topic", "t", "--name", "n", "--delay", "1h", "--format", "json", "v"];
+    text(&broker.run(&put).json_lines()[0]["handle"]).to_owned()
+}
+
+/// The job's state and reason, and the state and outcome that `explain` gives.
+fn answers(broker: &Broker, queue: &str, handle: &str) -> Value {
+    let job = Http::new(broker).get(&format!("queues/{queue}/jobs/{handle}"));
+    let explained = Http::new(broker).get(&format!("queues/{queue}/delayed/{handle}/explain"));
+    json!([job["state"], job["reason"], explained["state"], explained["outcome"]])
+}
+
+#[test]
+fn a_handle_of_another_queue_is_unknown() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    broker.create("other", 1);
+    assert_eq!(answers(&broker, "other", &put_named(&broker)), json!(["unknown", "not_found", "cancelled", "unknown"]));
+}
+
+#[test]
+fn each_kind_of_cancellation_is_known_after_a_kill() {
+    let mut broker = Broker::start();
+    broker.create("q", 1);
+    for command in [
+        "delayed cancel q HANDLE",
+        "delayed cancel q --name n",
+        "delayed cancel q --topic t --yes",
+        "put q --topic t --name n --delay 2h v",
+    ] {
+        let handle = put_named(&broker);
+        broker.run(&command.replace("HANDLE", &handle).split(' ').collect::<Vec<_>>()).text();
+        broker.kill();
+        broker.restart();
+        assert_eq!(answers(&broker, "q", &handle), json!(["skipped", "cancelled", "cancelled", "skipped"]), "{command}");
+    }
+}

@@ -9,11 +9,13 @@
 //! X handle (16)            a cancellation or replacement: empty
 //! ```
 //!
-//! The history of deliveries has other first bytes. Rows are written in the background, and are lost in a crash or if the store fails,
-//! so a missing row proves nothing.
+//! The history of deliveries has other first bytes. A missing row proves nothing. A release is written in the background, because a
+//! search can find it after a crash. A cancellation leaves no other trace, so its reply waits for the write. If that fails or hangs,
+//! the cancellation still succeeds, and its row is tried again.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +26,8 @@ use hqueue_storage::store::StoreError;
 use hqueue_storage::{HistoryRow, HistoryTable};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::tasks::TaskScope;
 
@@ -34,8 +37,10 @@ const CANCELLED: &[u8] = b"X";
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// This many rows are written without waiting. They are one full group of cancellations.
 const WRITE_ROWS: usize = hqueue_storage::delayed::GROUP_PUTS;
-/// While the store is slow, further rows are dropped. These take about 1 MiB.
+/// Further rows are dropped, unless a request waits for them and so bounds them. These take about 1 MiB, and fit one append.
 const MAX_UNWRITTEN: usize = 4 * WRITE_ROWS;
+/// Replies wait this long for a write. HBase may have to create the table first, and two writes stay within a peer's timeout.
+const PATIENCE: Duration = Duration::from_secs(3);
 /// The first row at or after a handle is its release, unless an overdue schedule or a step of the clock has made releases overlap.
 const OVERLAPPING_RELEASES: usize = 16;
 
@@ -43,15 +48,23 @@ const OVERLAPPING_RELEASES: usize = 16;
 pub struct PutHistory {
     table: Option<Arc<dyn HistoryTable>>,
     scope: TaskScope,
-    /// By partition and key. A row stays here until its write has ended, and a task runs for as long as there is one.
-    unwritten: Mutex<BTreeMap<(i16, Bytes), HistoryRow>>,
+    unwritten: Mutex<Unwritten>,
     write_now: Notify,
-    all_written: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Unwritten {
+    /// By partition and key. A row stays here until its write has ended, and a task runs for as long as there is one.
+    rows: BTreeMap<(i16, Bytes), HistoryRow>,
+    /// Cancelled when the next write has ended, or is no longer worth waiting for.
+    next_write: CancellationToken,
+    /// A write has exceeded [`PATIENCE`] and has not succeeded, so nothing waits.
+    is_stuck: bool,
 }
 
 impl PutHistory {
     pub(super) fn new(table: Option<Arc<dyn HistoryTable>>, scope: TaskScope) -> Self {
-        Self { table, scope, unwritten: Mutex::default(), write_now: Notify::new(), all_written: Notify::new() }
+        Self { table, scope, unwritten: Mutex::default(), write_now: Notify::new() }
     }
 
     /// Records that the messages of these puts of one partition are among `ids`.
@@ -85,20 +98,34 @@ impl PutHistory {
         Ok(!self.values(handle.partition(), keys, 1).await?.is_empty())
     }
 
-    /// Writes the remaining rows at once, and waits for that.
+    /// Writes the rows so far at once, and waits for that unless the store hangs. The write may have failed.
     pub async fn flush(&self) {
-        let written = self.all_written.notified();
-        if !self.unwritten.lock().is_empty() {
-            self.write_now.notify_one();
-            written.await;
-        }
+        let next_write = {
+            let unwritten = self.unwritten.lock();
+            if unwritten.rows.is_empty() || unwritten.is_stuck {
+                return;
+            }
+            unwritten.next_write.clone()
+        };
+        self.write_now.notify_one();
+        next_write.cancelled().await;
+    }
+
+    /// Calls `reply` after a [`flush`](Self::flush), without holding up the caller.
+    pub(super) fn after_flush(self: &Arc<Self>, reply: impl FnOnce() + Send + 'static) {
+        let history = Arc::clone(self);
+        self.scope.spawn_until_abort(async move {
+            history.flush().await;
+            reply();
+        });
     }
 
     /// Up to `limit` values from memory, and as many from the table. In that order, a row that is being written is not missed.
     async fn values(&self, partition: i16, keys: Range<Bytes>, limit: usize) -> Result<Vec<Bytes>, StoreError> {
         let Some(table) = &self.table else { return Ok(Vec::new()) };
         let in_memory = (partition, keys.start.clone())..(partition, keys.end.clone());
-        let mut values: Vec<_> = self.unwritten.lock().range(in_memory).take(limit).map(|(_, row)| row.value.clone()).collect();
+        let mut values: Vec<_> =
+            self.unwritten.lock().rows.range(in_memory).take(limit).map(|(_, row)| row.value.clone()).collect();
         values.extend(table.scan(partition, keys, limit).await?.into_iter().map(|(_, value)| value));
         Ok(values)
     }
@@ -106,13 +133,14 @@ impl PutHistory {
     fn add(self: &Arc<Self>, row: HistoryRow) {
         let Some(table) = &self.table else { return };
         let mut unwritten = self.unwritten.lock();
-        if unwritten.is_empty() {
+        if unwritten.rows.is_empty() {
             self.scope.spawn_until_abort(Arc::clone(self).write_all(Arc::clone(table)));
         }
-        if unwritten.len() < MAX_UNWRITTEN {
-            unwritten.insert((row.partition, row.key.clone()), row);
+        let is_awaited = row.key.starts_with(CANCELLED) && !unwritten.is_stuck;
+        if is_awaited || unwritten.rows.len() < MAX_UNWRITTEN {
+            unwritten.rows.insert((row.partition, row.key.clone()), row);
         }
-        if unwritten.len() >= WRITE_ROWS {
+        if unwritten.rows.len() >= WRITE_ROWS {
             self.write_now.notify_one();
         }
     }
@@ -124,19 +152,45 @@ impl PutHistory {
                 () = self.write_now.notified() => {}
                 () = self.scope.stop.cancelled() => {}
             }
-            let (keys, rows): (Vec<_>, Vec<_>) = self.unwritten.lock().clone().into_iter().unzip();
-            if let Err(error) = table.append(rows).await {
-                tracing::debug!("cannot record {} releases or cancellations of delayed puts: {error}", keys.len());
+            let (rows, waiting) = {
+                let mut unwritten = self.unwritten.lock();
+                (unwritten.rows.values().cloned().collect::<Vec<_>>(), std::mem::take(&mut unwritten.next_write))
+            };
+            let result = self.write(&*table, &rows, &waiting).await;
+            if let Err(error) = &result {
+                tracing::debug!("cannot record {} releases or cancellations of delayed puts: {error}", rows.len());
             }
+            let is_open = !self.scope.stop.is_cancelled() && Arc::strong_count(&self) > 1;
+            let may_retry = is_open && !matches!(result, Ok(()) | Err(StoreError::Closed));
             let mut unwritten = self.unwritten.lock();
-            for key in &keys {
-                unwritten.remove(key);
+            for row in rows {
+                if !may_retry || !row.key.starts_with(CANCELLED) || unwritten.rows.len() > MAX_UNWRITTEN {
+                    unwritten.rows.remove(&(row.partition, row.key));
+                }
             }
-            if unwritten.is_empty() {
-                self.all_written.notify_waiters();
+            if unwritten.rows.is_empty() {
+                std::mem::take(&mut *unwritten).next_write.cancel();
                 return;
             }
         }
+    }
+
+    /// Cancels `waiting` when the write ends or turns out to be stuck.
+    async fn write(&self, table: &dyn HistoryTable, rows: &[HistoryRow], waiting: &CancellationToken) -> Result<(), StoreError> {
+        let mut write = pin!(async {
+            for part in rows.chunks(MAX_UNWRITTEN) {
+                table.append(part.to_vec()).await?;
+            }
+            Ok::<(), StoreError>(())
+        });
+        let prompt = timeout(PATIENCE, &mut write).await;
+        self.unwritten.lock().is_stuck = prompt.is_err();
+        waiting.cancel();
+        if let Ok(result) = prompt {
+            return result;
+        }
+        std::mem::take(&mut self.unwritten.lock().next_write).cancel();
+        write.await.inspect(|()| self.unwritten.lock().is_stuck = false)
     }
 }
 
@@ -162,4 +216,81 @@ fn decode_release(mut value: &[u8]) -> Option<(u128, Range<MessageId>)> {
     let lowest = value.try_get_u128().ok()?;
     let mut id = || Some(MessageId::new(value.try_get_i64().ok()?, value.try_get_i16().ok()?));
     Some((lowest, id()?..id()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::BoxFuture;
+    use hqueue_storage::delayed::Row;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[derive(Debug, Default)]
+    struct Table {
+        hangs: bool,
+        failure: Mutex<Option<StoreError>>,
+        rows: Mutex<Vec<HistoryRow>>,
+    }
+
+    impl HistoryTable for Table {
+        fn append(&self, rows: Vec<HistoryRow>) -> BoxFuture<'_, Result<(), StoreError>> {
+            Box::pin(async move {
+                if self.hangs {
+                    std::future::pending::<()>().await;
+                }
+                self.failure.lock().take().map_or(Ok(()), Err)?;
+                self.rows.lock().extend(rows);
+                Ok(())
+            })
+        }
+
+        fn scan(&self, _: i16, _: Range<Bytes>, _: usize) -> BoxFuture<'_, Result<Vec<Row>, StoreError>> {
+            Box::pin(std::future::ready(Ok(Vec::new())))
+        }
+    }
+
+    fn start(table: Table) -> (Arc<Table>, Arc<PutHistory>) {
+        let table = Arc::new(table);
+        (Arc::clone(&table), Arc::new(PutHistory::new(Some(table), TaskScope::current())))
+    }
+
+    fn handle(number: usize) -> Handle {
+        format!("{number:032x}").parse().unwrap()
+    }
+
+    async fn cancel(history: &Arc<PutHistory>, numbers: Range<usize>) {
+        history.note_cancellations(&numbers.map(handle).collect::<Vec<_>>(), 0);
+        history.flush().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_of_cancellations_is_stored_in_full() {
+        let (table, history) = start(Table::default());
+        cancel(&history, 0..3 * MAX_UNWRITTEN).await;
+        assert_eq!(table.rows.lock().len(), 3 * MAX_UNWRITTEN);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cancellation_outlasts_a_failed_write() {
+        let (table, history) = start(Table {
+            failure: Mutex::new(Some(StoreError::NoSpace { path: "data".into(), free_bytes: 0 })),
+            ..Table::default()
+        });
+        cancel(&history, 0..1).await;
+        assert!(table.rows.lock().is_empty());
+        assert!(history.is_cancelled(handle(0)).await.unwrap());
+        sleep(2 * WRITE_INTERVAL).await;
+        assert_eq!(table.rows.lock().len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_table_that_hangs_is_awaited_once_and_takes_bounded_memory() {
+        let (_, history) = start(Table { hangs: true, ..Table::default() });
+        cancel(&history, 0..1).await;
+        let before = Instant::now();
+        cancel(&history, 1..2 * MAX_UNWRITTEN).await;
+        assert_eq!(Instant::now(), before);
+        assert_eq!(history.unwritten.lock().rows.len(), MAX_UNWRITTEN);
+    }
 }

@@ -171,7 +171,7 @@ impl Releaser {
         }
         if !puts.is_empty() {
             let results = self.put(puts).await;
-            self.reply(put_replies, results);
+            self.reply(put_replies, results, |put| put.replaced > 0);
         }
         // A lookup must find the puts that arrived before it.
         for (key, reply) in lookups {
@@ -181,12 +181,12 @@ impl Releaser {
         if !cancellations.is_empty() {
             let (handles, replies) = cancellations.into_iter().unzip();
             let results = self.cancel(handles).await;
-            self.reply(replies, results);
+            self.reply(replies, results, |result| matches!(result, Cancellation::Cancelled(_)));
         }
         if !named_cancellations.is_empty() {
             let (names, replies) = named_cancellations.into_iter().unzip();
             let results = self.cancel_named(names).await;
-            self.reply(replies, results);
+            self.reply(replies, results, Option::is_some);
         }
     }
 
@@ -209,13 +209,30 @@ impl Releaser {
         })
     }
 
-    /// Reports first, so that a client sees its change in the status.
-    fn reply<T>(&mut self, replies: Vec<Reply<T>>, results: Result<Vec<Result<T, Refusal>>, Refusal>) {
+    /// Reports first, so that a client sees its change in the status. A request that has cancelled a put waits for the history too.
+    fn reply<T: Send + 'static>(
+        &mut self,
+        replies: Vec<Reply<T>>,
+        results: Result<Vec<Result<T, Refusal>>, Refusal>,
+        has_cancelled: fn(&T) -> bool,
+    ) {
         self.report();
         match results {
             Ok(results) => {
+                let mut later = Vec::new();
                 for (reply, result) in replies.into_iter().zip(results) {
-                    drop(reply.send(result));
+                    if result.as_ref().is_ok_and(has_cancelled) {
+                        later.push((reply, result));
+                    } else {
+                        drop(reply.send(result));
+                    }
+                }
+                if !later.is_empty() {
+                    self.context.history.after_flush(move || {
+                        for (reply, result) in later {
+                            drop(reply.send(result));
+                        }
+                    });
                 }
             }
             Err(refusal) => {

@@ -86,7 +86,7 @@ impl JobOutcome {
     pub const fn of_release(release: &Release) -> Self {
         match release {
             Release::Pending { .. } => Self::new(JobState::Scheduled, None),
-            Release::Never => Self::new(JobState::Skipped, Some("cancelled")),
+            Release::Cancelled => Self::new(JobState::Skipped, Some("cancelled")),
             Release::MayBeGone => Self::new(JobState::Unknown, Some("gone")),
             _ => Self::new(JobState::Unknown, Some("not_found")),
         }

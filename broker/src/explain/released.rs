@@ -46,8 +46,10 @@ pub enum Release {
     Stored(MessageId),
     /// The put has no message with that number.
     NoSuchMessage,
-    /// The put was cancelled or replaced.
-    Never,
+    /// The history says that the put was cancelled or replaced.
+    Cancelled,
+    /// The queue has no trace of the put. It may belong to another queue, or have been lost in a restore.
+    NotFound,
     /// Messages are missing where it would be.
     MayBeGone,
     /// The history lacks the put, and the partition is too large to search.
@@ -99,7 +101,7 @@ impl ReleaseFinder {
         }
         // This comes last, because damage or a restore can bring a cancelled put back.
         if delayed.history().is_cancelled(handle).await? {
-            return Ok(Release::Never);
+            return Ok(Release::Cancelled);
         }
         let earliest = releases.iter().map(|ids| ids.end.timestamp).fold(handle.due_ms(), i64::min);
         if may_lack_messages(store, handle.partition(), earliest, delayed.retained_from_ms()).await? {
@@ -193,7 +195,7 @@ async fn search(store: &dyn QueueStore, wanted: DelayedMessage) -> Result<Releas
             Walked::Finished { .. } | Walked::TimedOut => {}
         }
     }
-    Ok(matcher.without_match().unwrap_or(Release::Never))
+    Ok(matcher.without_match().unwrap_or(Release::NotFound))
 }
 
 /// Recognizes a message by its header.

@@ -178,7 +178,11 @@ fn unread(facts: &Facts) -> Verdict {
         (Some(letter), _) => Verdict::DeadLettered(letter.clone()),
         // Nobody reads the partition because nobody can.
         (None, Some(Held::Broken)) => Verdict::Waiting(Wait::for_all(Reason::Broken)),
-        (None, _) => Verdict::NotRead,
+        // The subscriber may have read the partition earlier.
+        (None, _) => {
+            let ending = facts.past.iter().rev().find(|past| is_own_ending(facts, past));
+            ending.and_then(|past| ended(facts, past)).unwrap_or(Verdict::NotRead)
+        }
     }
 }
 

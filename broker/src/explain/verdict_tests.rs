@@ -309,7 +309,7 @@ fn nothing_is_said_that_is_not_known() {
         let standing = facts.standing.as_ref();
         let was_buried = facts.past.iter().any(|past| matches!(past.event.what, What::Buried { .. }));
         let keeps_ending = was_buried && (facts.wanted == Some(false) || facts.gone.is_some());
-        let is_done = facts.standing.as_ref().is_some_and(|s| s.is_finished || keeps_ending);
+        let is_done = standing.map_or(was_buried, |s| s.is_finished || keeps_ending);
         let what = format!("seed {seed}: {verdict:?} of {facts:?}");
         assert!(told.text.is_some_and(|text| !text.is_empty()), "{what}");
         match verdict {
@@ -343,7 +343,7 @@ fn nothing_is_said_that_is_not_known() {
             Verdict::Gone(why) => assert_eq!(facts.gone, Some(why), "{what}"),
             Verdict::DeadLettered(letter) => assert_eq!(facts.letter, Some(letter), "{what}"),
             Verdict::Filtered { then } => assert!(then || facts.wanted == Some(false), "{what}"),
-            Verdict::NotRead => assert!(facts.standing.is_none(), "{what}"),
+            Verdict::NotRead => assert!(standing.is_none() && !was_buried, "{what}"),
         }
     }
 }
@@ -398,4 +398,11 @@ fn any_past(random: &mut fastrand::Rng) -> Past {
         _ => What::Missed { from: id(first), to: id(last) },
     };
     Past { carried: random.u8(0..4) > 0, ..past(what) }
+}
+
+#[test]
+fn a_recorded_delivery_counts_in_a_partition_that_is_no_longer_read() {
+    let mut call = call(10, 10, Some(10), CallResult::Consumed);
+    call.ids.push(id(10)..=id(10));
+    assert_eq!(state(&Facts { standing: None, past: vec![past(What::Call(call))], ..facts(0) }), "delivered");
 }

@@ -75,9 +75,14 @@ impl DelayedExplainer {
                 Ok(TExplanation { job_i_d: Some(job.to_string()), ..explained })
             }
             Release::NoSuchMessage => Err(Refusal::not_found(format!("the delayed put {handle} has no message {index}"))),
-            Release::Never => {
+            Release::Cancelled => {
                 Ok(without_message("cancelled", "it is not pending and was not released: it was cancelled or replaced"))
             }
+            // Programs rely on this word for every put that is neither pending nor released. The outcome tells the two apart.
+            Release::NotFound => Ok(without_message(
+                "cancelled",
+                "it is not pending, and no release or cancellation is recorded: it was cancelled or lost, or belongs to another queue",
+            )),
             Release::MayBeGone => Ok(without_message("gone", "it was cancelled, or it was released and is no longer stored")),
             Release::Unknown => {
                 Ok(without_message("gone", "it is not pending, and the partition is too large to search for its release"))

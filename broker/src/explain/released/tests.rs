@@ -77,6 +77,10 @@ impl Fixture {
         timeout(Duration::from_secs(60), released).await.unwrap();
     }
 
+    fn cancelled(&self) -> Release {
+        if self.history.is_some() { Release::Cancelled } else { Release::NotFound }
+    }
+
     fn last(&self) -> Release {
         Release::Stored(self.queue.committed(0).last.unwrap())
     }
@@ -114,7 +118,7 @@ async fn each_of_many_puts_that_were_released_hours_late_is_found() {
         for at in [0, 999, 1000, 1499, 1500, 2498] {
             assert_eq!(fixture.find(handles[at], 0).await, Release::Stored(ids[at]));
         }
-        assert_eq!(fixture.find(cancelled, 0).await, Release::Never);
+        assert_eq!(fixture.find(cancelled, 0).await, fixture.cancelled());
     }
 }
 
@@ -138,10 +142,10 @@ async fn a_replaced_put_is_cancelled_before_and_after_its_time() {
         let named = || due_in(1000).named(PutName::new("n".to_owned(), b"k".to_vec()).unwrap());
         let replaced = fixture.put(named()).await;
         let kept = fixture.put(named()).await;
-        assert_eq!(fixture.find(replaced, 0).await, Release::Never);
+        assert_eq!(fixture.find(replaced, 0).await, fixture.cancelled());
         assert_eq!(fixture.find(kept, 0).await, Release::Pending { topic: b"t".to_vec() });
         fixture.release(HOUR_MS, kept).await;
-        assert_eq!(fixture.find(replaced, 0).await, Release::Never);
+        assert_eq!(fixture.find(replaced, 0).await, fixture.cancelled());
         assert_eq!(fixture.find(kept, 0).await, fixture.last());
     }
 }
@@ -170,4 +174,12 @@ async fn a_delay_that_ends_after_a_step_of_the_clock_is_found() {
         fixture.release(HOUR_MS / 2, handle).await;
         assert_eq!(fixture.find(handle, 0).await, fixture.last());
     }
+}
+
+#[tokio::test]
+async fn a_put_that_is_replaced_within_its_own_write_is_cancelled() {
+    let fixture = Fixture::new(true).await;
+    let named = || due_in(1000).named(PutName::new("n".to_owned(), b"k".to_vec()).unwrap());
+    let (replaced, _) = tokio::join!(fixture.put(named()), fixture.put(named()));
+    assert_eq!(fixture.find(replaced, 0).await, Release::Cancelled);
 }
