@@ -140,7 +140,9 @@ impl Redrives {
             while let Some(Ok((slice, later))) = rest.take().map(|rest| rest.split_front(1, usize::MAX)) {
                 rest = later;
                 let id = ordinal(slice.first);
-                let is_late = |name| closed.contains(&name) || self.lanes.get(name).is_some_and(|lane| lane.backlog.end() > id);
+                // A call can reach beyond the backlog after an interrupt, and its success finishes everything below its end.
+                let has_passed = |lane: &Lane| lane.backlog.end() > id || lane.flight > Some(id);
+                let is_late = |name| closed.contains(&name) || self.lanes.get(name).is_some_and(has_passed);
                 if let Some(known) = self.offers.get_mut(&id) {
                     known.until = now + LEASE;
                 } else if self.results.answers(slice.first, is_letter) {

@@ -27,7 +27,7 @@ struct Ending {
     result: Result<(), Unaccepted>,
     is_letter: bool,
     at: Instant,
-    /// Otherwise it is kept for the next command, which would send the message again.
+    /// False while an accepted letter is still stored, because the next command would send it again.
     expires: bool,
 }
 
@@ -110,7 +110,7 @@ impl Results {
                 self.endings.remove(id);
             }
         }
-        self.endings.insert(id, Ending { expires: result.is_err(), result, is_letter, at: now });
+        self.endings.insert(id, Ending { expires: result.is_err() || !is_letter, result, is_letter, at: now });
     }
 
     /// Forgets the results that no command has asked for. Returns when the next one expires.

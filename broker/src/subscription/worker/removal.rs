@@ -1,5 +1,6 @@
 //! The task that removes dead letters once a redrive or a replay has delivered their messages, even if the command has ended.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,7 +37,9 @@ fn has_removals(state: &WorkerState) -> bool {
 pub(super) async fn spare(worker: &Arc<impl Host>, letters: &[Letter]) {
     let _no_removal = worker.waits().removing.lock().await;
     let ids: Vec<_> = letters.iter().map(|letter| letter.id).collect();
-    worker.lock().letters.replayed.forget(&ids);
+    let mut state = worker.lock();
+    state.letters.replayed.forget(&ids);
+    state.handle(Event::LettersRemoved(&ids));
 }
 
 /// Removes the letters at once, because the partition is about to stop or move.
@@ -62,13 +65,30 @@ async fn run(worker: Arc<impl Host>) {
 }
 
 async fn remove(worker: &Arc<impl Host>, delay: Duration) -> Result<(), String> {
-    let action = worker.lock().poll(Demand::Removals);
+    let due = BTreeSet::from_iter(accepted(&**worker));
     sleep(delay).await;
-    if let Some(Action::RemoveLetters(ids)) = action {
+    remove_redriven(worker, &due).await?;
+    while remove_replayed(worker).await? {}
+    Ok(())
+}
+
+/// The letters that a redrive has delivered, and that may still be stored.
+fn accepted(worker: &impl Host) -> Vec<MessageId> {
+    match worker.lock().poll(Demand::Removals) {
+        Some(Action::RemoveLetters(ids)) => ids,
+        _ => Vec::new(),
+    }
+}
+
+/// Removes these letters, unless their messages have failed again meanwhile.
+async fn remove_redriven(worker: &Arc<impl Host>, due: &BTreeSet<MessageId>) -> Result<(), String> {
+    let _removing = worker.waits().removing.lock().await;
+    let mut ids = accepted(&**worker);
+    ids.retain(|id| due.contains(id));
+    if !ids.is_empty() {
         request(&**worker, &ids).await?;
         worker.update(|state| state.handle(Event::LettersRemoved(&ids)));
     }
-    while remove_replayed(worker).await? {}
     Ok(())
 }
 
