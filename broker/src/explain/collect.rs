@@ -1,12 +1,14 @@
 //! Gathers the facts about one message, at the owner of its partition.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use hqueue_protocol::JobId;
 use hqueue_protocol::generated::TExplanation;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::delayed::HEADER;
+use hqueue_storage::store::MissingReason;
 
 use super::facts::{Facts, Letter};
 use super::outcome::{JobOutcome, JobState};
@@ -18,6 +20,7 @@ use crate::dead_letters::DeadLetters;
 use crate::partition::{Found, look_up};
 use crate::peer::Origin;
 use crate::refusal::Refusal;
+use crate::subscription::Subscription;
 
 /// The letters of the message, by subscriber.
 type Letters = BTreeMap<Vec<u8>, Letter>;
@@ -107,23 +110,15 @@ impl<'a> Explainer<'a> {
             None => queue.subscriptions(),
             Some(name) => queue.subscription(name).into_iter().collect(),
         };
-        // The present comes first, because a call is noted and a letter is stored before their message is finished.
-        let mut asked = Vec::with_capacity(subscriptions.len());
-        for subscription in &subscriptions {
-            asked.push((&**subscription, Facts { gone, ..present::facts(subscription, subject).await }));
-        }
-        let stored = match &queue.history {
-            Some(journal) => subject.add_stored_past(journal, &mut asked).await,
-            None => Ok(()),
-        };
-        let mut all = AllFacts::new();
-        for (subscription, mut facts) in asked {
-            facts.history_away = stored.as_ref().err().map(|refusal| refusal.message.clone());
-            if facts.past.is_empty() && (queue.history.is_none() || stored.is_err()) {
-                subject.add_past(&mut facts, subscription, &[]);
+        // A message that one filter has passed can be unfinished under the next, so their facts must not be mixed.
+        let revisions = || subscriptions.iter().map(|subscription| subscription.filter_revision()).sum::<u64>();
+        let mut all = loop {
+            let before = revisions();
+            let all = delivery_facts(queue, &subscriptions, subject, gone).await;
+            if revisions() == before {
+                break all;
             }
-            all.insert(subscription.reporter().name.clone().into_bytes(), facts);
-        }
+        };
         if let Some(name) = subscriber {
             all.entry(name.into()).or_insert_with(|| Facts::unread(subject.id));
         }
@@ -167,6 +162,33 @@ impl<'a> Explainer<'a> {
             }
         }
     }
+}
+
+/// The facts that the subscriptions and their history have.
+async fn delivery_facts(
+    queue: &Queue,
+    subscriptions: &[Arc<Subscription>],
+    subject: Subject<'_>,
+    gone: Option<MissingReason>,
+) -> AllFacts {
+    // The present comes first, because a call is noted and a letter is stored before their message is finished.
+    let mut asked = Vec::with_capacity(subscriptions.len());
+    for subscription in subscriptions {
+        asked.push((&**subscription, Facts { gone, ..present::facts(subscription, subject).await }));
+    }
+    let stored = match &queue.history {
+        Some(journal) => subject.add_stored_past(journal, &mut asked).await,
+        None => Ok(()),
+    };
+    let mut all = AllFacts::new();
+    for (subscription, mut facts) in asked {
+        facts.history_away = stored.as_ref().err().map(|refusal| refusal.message.clone());
+        if facts.past.is_empty() && (queue.history.is_none() || stored.is_err()) {
+            subject.add_past(&mut facts, subscription, &[]);
+        }
+        all.insert(subscription.reporter().name.clone().into_bytes(), facts);
+    }
+    all
 }
 
 fn message_of(found: &Found) -> Option<StoredMessage<'_>> {

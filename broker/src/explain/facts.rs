@@ -28,6 +28,8 @@ pub(super) struct Facts {
     pub(super) acknowledges_without_success: bool,
     /// The subscriber's record asks for the partition.
     pub(super) reads_partition: bool,
+    /// The subscriber keeps no history, so its past is only what this broker remembers.
+    pub(super) lacks_history: bool,
     /// Why the stored history could not be read.
     pub(super) history_away: Option<String>,
     pub(super) held: Option<Held>,
@@ -79,6 +81,7 @@ impl Facts {
             may_be_unwanted: false,
             acknowledges_without_success: false,
             reads_partition: false,
+            lacks_history: false,
             history_away: None,
             held: None,
             endpoint: None,

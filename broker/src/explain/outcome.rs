@@ -5,11 +5,11 @@ use std::sync::Arc;
 use hqueue_delivery::Stale;
 use hqueue_protocol::generated::TJobStatus;
 
-use super::facts::Facts;
+use super::facts::{Facts, Letter};
 use super::released::Release;
-use super::verdict::{Reason, Verdict, Wait, of_gone};
+use super::verdict::{Reason, Verdict, Wait, has_ended_since, of_gone};
 use crate::catalog::letter_format::Removal;
-use crate::subscription::{Call, Doubt, MessageState, Mover, What};
+use crate::subscription::{Call, Doubt, MessageState, Mover, Standing, What};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -245,6 +245,7 @@ fn state_of(facts: &Facts, verdict: &Verdict) -> (JobState, Option<&'static str>
         Verdict::Delivered { .. } | Verdict::Committed { .. } | Verdict::Redriven { .. } => consumed,
         Verdict::InFlight(_) => (JobState::Running, None),
         Verdict::Waiting(wait) => of_waiting(facts, wait),
+        Verdict::DeadLettered(letter) if is_replay_forgotten(facts, letter) => unknown,
         Verdict::DeadLettered(_) | Verdict::LetterAway { .. } => (JobState::Dead, None),
         Verdict::LetterGone { .. } => (JobState::Dead, Some("letter_gone")),
         Verdict::LetterRemoved(letter) => match letter.removal {
@@ -264,10 +265,16 @@ fn state_of(facts: &Facts, verdict: &Verdict) -> (JobState, Option<&'static str>
     }
 }
 
+/// A letter does not tell how a later replay has ended, because the broker may have stopped before it could remove the letter.
+fn is_replay_forgotten(facts: &Facts, letter: &Letter) -> bool {
+    let replayed = facts.standing.as_ref().and_then(|standing| standing.replayed);
+    facts.lacks_history && replayed > Some(Moment(letter.id.timestamp)) && !has_ended_since(facts, replayed)
+}
+
 /// The present filter is no evidence for a finished message, since an earlier one may have had it delivered.
 fn is_certainly_excluded(facts: &Facts) -> bool {
-    let is_finished = facts.standing.as_ref().is_some_and(|standing| standing.is_finished);
-    !is_finished || facts.was_skipped() || (facts.was_excluded && facts.knows_filters)
+    let may_be_finished = |standing: &Standing| standing.is_finished || (standing.doubt.is_some() && !facts.knows_filters);
+    !facts.standing.as_ref().is_some_and(may_be_finished) || facts.was_skipped() || (facts.was_excluded && facts.knows_filters)
 }
 
 fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {

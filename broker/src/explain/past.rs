@@ -24,10 +24,12 @@ impl Subject<'_> {
         let calls = &subscription.reporter().calls;
         let filter = subscription.filter();
         let events = calls.of(self.partition, self.id, stored);
-        let has_changed = events.iter().any(|event| matches!(event.what, What::Topics { .. }));
-        facts.may_be_unwanted = self.message.is_none() && (filter.is_selective() || has_changed);
+        let changes = events.iter().filter(|event| matches!(event.what, What::Topics { .. })).count();
+        facts.may_be_unwanted = self.message.is_none() && (filter.is_selective() || changes > 0);
         facts.acknowledges_without_success = subscription.reporter().is_celery();
-        facts.knows_filters = calls.knows_filters_of(self.id);
+        facts.lacks_history = !calls.keeps_history();
+        facts.knows_filters = calls.keeps_history()
+            || subscription.worker(self.partition).is_some_and(|worker| worker.filter_changes().are_known_for(self.id, changes));
         apply_filters(facts, events, &filter, |filter| self.message.is_none_or(|message| filter.selects(message)));
     }
 

@@ -168,7 +168,7 @@ fn is_own_ending(facts: &Facts, past: &Past) -> bool {
     is_certain && ended(facts, past).is_some()
 }
 
-fn has_ended_since(facts: &Facts, replayed: Option<Moment>) -> bool {
+pub(super) fn has_ended_since(facts: &Facts, replayed: Option<Moment>) -> bool {
     let is_ending = |past: &Past| ended(facts, past).is_some() || matches!(past.event.what, What::Skipped { .. });
     facts.past.iter().any(|past| Some(past.event.at) > replayed && is_ending(past))
 }
@@ -188,7 +188,12 @@ fn unread(facts: &Facts) -> Verdict {
 
 fn under_way<'a>(facts: &Facts, standing: &'a Standing) -> Option<&'a InFlightCall> {
     let carries = |call: &&InFlightCall| call.carries(facts.id) && facts.wanted != Some(false);
-    standing.calls.iter().find(carries)
+    standing.calls.iter().filter(carries).find(|call| call.is_redelivery || !has_succeeded_meanwhile(facts, standing))
+}
+
+/// A call from before a seek can outlast the replay of its message, and cannot undo that success.
+fn has_succeeded_meanwhile(facts: &Facts, standing: &Standing) -> bool {
+    standing.is_finished && matches!(finished(facts, standing), Verdict::Delivered { at, .. } if Some(at) > standing.replayed)
 }
 
 /// Of a message that is done with: how that came.

@@ -266,6 +266,39 @@ fn the_history_settles_a_doubt_unless_the_message_was_replayed() {
 }
 
 #[test]
+fn the_success_of_a_replay_counts_while_a_call_from_before_the_seek_goes_on() {
+    let replayed = with(Facts { past: vec![consumed(8, 12, 12)], ..facts(20) }, |_, s| {
+        s.calls = vec![on_its_way(10, 10)];
+        s.replayed = Some(Moment(1));
+    });
+    assert_eq!(outcome(&replayed), "succeeded");
+    assert_eq!(outcome(&with(replayed.clone(), |_, s| s.replayed = Some(Moment(i64::MAX)))), "running");
+    assert_eq!(outcome(&with(replayed.clone(), |_, s| s.is_finished = false)), "running");
+    assert_eq!(outcome(&with(replayed, |_, s| s.calls[0].is_redelivery = true)), "running");
+}
+
+#[test]
+fn the_present_filter_is_no_evidence_for_a_message_that_may_be_finished() {
+    let excluded = Facts { wanted: Some(false), was_excluded: true, ..facts(5) };
+    assert_eq!(outcome(&excluded), "skipped filtered");
+    let in_doubt = with(excluded, |_, s| s.doubt = Some(Doubt::Record));
+    assert_eq!(outcome(&in_doubt), "unknown no_history");
+    assert_eq!(outcome(&Facts { knows_filters: true, ..in_doubt }), "skipped filtered");
+}
+
+#[test]
+fn without_a_history_a_letter_does_not_tell_how_a_later_replay_has_ended() {
+    let letter = Letter { id: id(30), attempts: 1, error: "no".to_owned() };
+    let dead = Facts { letter: Some(letter), lacks_history: true, ..facts(20) };
+    let replayed = |at| with(dead.clone(), |_, s| s.replayed = Some(Moment(at)));
+    let buried = past(What::Buried { id: id(10), attempts: 1, error: "no".into() });
+    assert_eq!(outcome(&replayed(25)), "dead");
+    assert_eq!(outcome(&replayed(35)), "unknown no_history");
+    assert_eq!(outcome(&Facts { past: vec![buried], ..replayed(35) }), "dead");
+    assert_eq!(outcome(&Facts { lacks_history: false, ..replayed(35) }), "dead");
+}
+
+#[test]
 fn a_final_state_needs_evidence() {
     let skipped = past(What::Skipped { by: Mover::Seek, ids: [id(10)..=id(15)].into_iter().collect() });
     let excluded = Facts { wanted: Some(false), was_excluded: true, ..facts(20) };

@@ -52,6 +52,8 @@ pub struct Subscription {
     task_rows: Budget,
     /// Locked while a worker starts, so that it misses none.
     resumes: Mutex<Resumes>,
+    /// Locked until all workers have a new filter.
+    filter_revision: Mutex<u64>,
 }
 
 impl Subscription {
@@ -79,6 +81,7 @@ impl Subscription {
             digest: DigestCell::default(),
             task_rows: broker.task_rows.clone(),
             resumes: Mutex::default(),
+            filter_revision: Mutex::default(),
         }
     }
 
@@ -100,6 +103,12 @@ impl Subscription {
     #[must_use]
     pub fn filter(&self) -> TopicFilter {
         self.context.filter()
+    }
+
+    /// Everything that is read between two equal revisions belongs to the same filter.
+    #[must_use]
+    pub fn filter_revision(&self) -> u64 {
+        *self.filter_revision.lock()
     }
 
     #[must_use]
@@ -237,6 +246,8 @@ impl Subscription {
     pub fn set_filter(&self, next: TopicFilter) {
         let before = self.filter();
         if before != next {
+            let mut revision = self.filter_revision.lock();
+            *revision += 1;
             for worker in &self.workers() {
                 self.queue.waiters.add(worker.partition(), worker, &next);
             }

@@ -52,7 +52,6 @@ pub struct Calls {
     last_order: AtomicI64,
     /// Distinguishes this subscription from earlier ones of its name.
     life: u64,
-    started: Moment,
     subscriber: SubscriberKey,
     created: Mutex<Option<i64>>,
 }
@@ -66,7 +65,6 @@ impl Calls {
             keeps_history: false.into(),
             last_order: 0.into(),
             life: log.lives.fetch_add(1, Relaxed),
-            started: Moment::now(),
             subscriber,
             created: Mutex::default(),
         }
@@ -90,9 +88,8 @@ impl Calls {
         self.keeps_history.store(keeps_history, Relaxed);
     }
 
-    /// Whether every change of the filter since this message was put has been noted.
-    pub fn knows_filters_of(&self, id: MessageId) -> bool {
-        self.keeps_history.load(Relaxed) || id.timestamp >= self.started.0
+    pub fn keeps_history(&self) -> bool {
+        self.keeps_history.load(Relaxed)
     }
 
     pub fn note(&self, partition: i16, what: What) {

@@ -214,6 +214,10 @@ impl Commands<'_> {
             state.handle(Event::ResultsTaken(&ids));
             results
         });
+        // The caller removes the accepted letters, so their successes have to survive a crash.
+        if results.iter().any(|(_, result)| result.is_ok()) {
+            self.0.context.reporter.calls.store().await;
+        }
         Offered { is_moving: results.len() < ids.len() && self.is_moving(), results }
     }
 

@@ -30,6 +30,7 @@ mod commits;
 mod context;
 mod dead_letter;
 pub mod expiry;
+mod filter_changes;
 pub mod forecast;
 mod former_calls;
 mod give_up;

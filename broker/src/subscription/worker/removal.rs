@@ -110,5 +110,7 @@ async fn remove_replayed(worker: &Arc<impl Host>) -> Result<bool, String> {
 
 async fn request(worker: &impl Host, ids: &[MessageId]) -> Result<(), String> {
     let context = worker.context();
+    // Otherwise a crash could leave a history that ends with the dead letter.
+    context.reporter.calls.store().await;
     context.letters.remove(&context.reporter.queue, &context.reporter.name, worker.partition(), ids).await
 }

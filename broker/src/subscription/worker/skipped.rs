@@ -26,6 +26,7 @@ pub fn apply_filter(workers: &[Arc<SubscriptionWorker>], before: TopicFilter, ne
         let to = worker.update(|state| {
             state.rescan(next.clone(), false);
             let to = state.delivery.filter_boundary();
+            worker.filter_changes.lock().add(to);
             worker.context.note(worker.partition(), What::Topics { before: before.clone(), to });
             to
         });

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use super::account::Circumstances;
 use super::cell::{StateCell, StateGuard};
 use super::context::WorkerContext;
+use super::filter_changes::FilterChanges;
 use super::host::{Host, Waits};
 use super::state::{Summary, Turn, WorkerState};
 use super::{ahead, dead_letter, give_up, keeper, log_start, record_loss, recovery, removal, sweeper, truncation};
@@ -39,6 +40,8 @@ pub struct SubscriptionWorker {
     pub(super) tally: Mutex<Option<Box<KeyedTally>>>,
     /// No other lock is taken under this one.
     pub(super) selection: Mutex<Option<Arc<Selection>>>,
+    /// No other lock is taken under this one.
+    pub(super) filter_changes: Mutex<FilterChanges>,
     waits: Waits,
 }
 
@@ -80,8 +83,10 @@ impl SubscriptionWorker {
         mut progress: Progress,
         last_resume: i64,
     ) -> Self {
+        let last = context.store.committed(partition).ok().map(|committed| committed.last);
+        let filter_changes = Mutex::new(FilterChanges::new(last.unwrap_or(Some(MessageId::MAX))));
         // If the store cannot say, the partition is held as usual.
-        let last = context.store.committed(partition).map_or(Some(checkpoint.id.successor()), |committed| committed.last);
+        let last = last.unwrap_or(Some(checkpoint.id.successor()));
         let last = last.filter(|last| *last > checkpoint.id);
         if progress.has_void_record && last.is_some() {
             record_loss::log_restart(&context, partition, "the checkpoint was edited or restored");
@@ -95,8 +100,13 @@ impl SubscriptionWorker {
             writing: tokio::sync::Mutex::default(),
             tally: Mutex::default(),
             selection,
+            filter_changes,
             waits: Waits::default(),
         }
+    }
+
+    pub fn filter_changes(&self) -> FilterChanges {
+        *self.filter_changes.lock()
     }
 
     /// Loads the record of waiting messages, if there is one. That otherwise happens in the background.
