@@ -83,7 +83,7 @@ impl Delivery {
         };
         let floor = Floor::new(checkpoint);
         let phase = progress.record.map_or(Phase::Running, |token| Phase::Opening { token, change: None });
-        let hold = Hold::new(&progress, last, fastrand::Rng::with_seed(!seed));
+        let hold = Hold::new(&progress, checkpoint.id, last, fastrand::Rng::with_seed(!seed));
         let mut lanes = Lanes::new(rules, floor.mark());
         *lanes.skips_mut() = Skips::new(&progress.skips);
         let restored = if progress.topics == filter { Restored::new(progress) } else { None };

@@ -5,8 +5,8 @@
 //! | `prepare` | go on | Stop new calls, wait briefly for those in flight, leave the slow ones behind, write records and checkpoints |
 //! | `finish` | wait | Drain puts, write what has changed since, release the partition in the store, delete the owner node |
 //!
-//! A partition that is still collecting the reports of workers after its last move stays until it has applied them. A worker that has
-//! exited meanwhile could not repeat them to the next owner.
+//! A partition stays until it has applied the reports of workers that are leaving. The other workers repeat theirs to the next owner,
+//! so waiting for those would only add one grace period to another.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -91,7 +91,7 @@ impl Handover<'_> {
         let is_owned = self.queue.owns(partition);
         // Older brokers would send the puts to the next owner during a wait.
         let can_wait = || is_owned && reason == Reason::Move && self.can_use(Feature::LONG_HANDOVERS);
-        let is_collecting = |worker: &Arc<SubscriptionWorker>| worker.collect_reports(inbox.waker(Change::Queue));
+        let is_collecting = |worker: &Arc<SubscriptionWorker>| worker.collect_last_reports(inbox.waker(Change::Queue));
         if can_wait() && !ownership.is_draining(partition) && self.workers(partition).iter().any(is_collecting) {
             return None;
         }

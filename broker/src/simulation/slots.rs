@@ -173,6 +173,9 @@ impl Scene {
                     if !(worker.was_free(since) && is_any_ready) || is_reserved(&worker.host) {
                         worker.idle_since = Instant::now();
                     }
+                    if worker.idle_since.elapsed() >= MAX_IDLE {
+                        tracing::info!(host = %worker.host.ip, worker.slots, ready = self.ready(), "a slot is free");
+                    }
                     longest = longest.max(worker.idle_since.elapsed());
                 }
             }

@@ -18,9 +18,8 @@ use crate::record::Query;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Claim<'a> {
-    /// A worker is running these messages. `attempt` is that of their push, or 0. If the run has already ended, `ended_in` is the epoch
-    /// of that push.
-    Running { ids: &'a [MessageId], attempt: u32, ended_in: Option<Epoch> },
+    /// A worker has named a run of these messages. `attempt` and `epoch` are those of their push, or 0 and `None` if it has not said.
+    Running { ids: &'a [MessageId], attempt: u32, epoch: Option<Epoch>, has_ended: bool },
     /// These results have to be applied. `running` are the messages of jobs that have yet to be claimed.
     Finished { results: &'a [Arc<Finished>], running: &'a [MessageId] },
 }
@@ -59,8 +58,8 @@ impl OpenClaim {
     pub fn handle(slot: &mut Option<Box<Self>>, event: ClaimEvent<'_>) {
         let open = |subject| Some(Box::new(Self { subject, search: None }));
         match (event, slot.as_deref_mut()) {
-            (ClaimEvent::Opened(Claim::Running { ids, attempt, ended_in }), _) => {
-                *slot = open(Subject::Job(RunningJob::new(ids, attempt, ended_in)));
+            (ClaimEvent::Opened(Claim::Running { ids, attempt, epoch, has_ended }), _) => {
+                *slot = open(Subject::Job(RunningJob::new(ids, attempt, epoch, has_ended)));
             }
             (ClaimEvent::Opened(Claim::Finished { results, running }), _) => {
                 *slot = open(Subject::Results(Results::new(results, running)));

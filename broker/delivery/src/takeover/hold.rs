@@ -122,6 +122,8 @@ pub struct Hold {
     started_to: Ordinal,
     /// Some of them have been sent again, and the checkpoint has yet to pass the others.
     is_repeating: bool,
+    /// The newest message that has run ahead of an unfinished one. Other brokers still have that run's name and result.
+    ahead_to: Option<MessageId>,
     /// A seek or a new order has released a job, so one that cannot be adopted is no sign of lost results.
     is_repositioned: bool,
     failing_since: Option<Instant>,
@@ -131,7 +133,7 @@ pub struct Hold {
 
 impl Hold {
     /// `last` is the newest id of the log, if there are messages after the checkpoint.
-    pub(crate) fn new(progress: &Progress, last: Option<MessageId>, mut random: fastrand::Rng) -> Self {
+    pub(crate) fn new(progress: &Progress, checkpoint: MessageId, last: Option<MessageId>, mut random: fastrand::Rng) -> Self {
         let mut hold = Self {
             wait: Wait::None,
             collecting: Collecting::Nothing,
@@ -144,13 +146,17 @@ impl Hold {
             inherited_to: last.map_or(0, ordinal),
             started_to: progress.started_to.map_or(0, ordinal),
             is_repeating: false,
+            ahead_to: progress.ahead_to,
             is_repositioned: false,
             failing_since: None,
             revision: progress.has_workers.into(),
             random,
         };
+        if let Some(stored) = progress.epoch {
+            hold.lineages.note_push(Epoch::from_bits(stored.token), stored.last.unwrap_or(MessageId::MAX));
+        }
         // Later ids may belong to other messages, if the log has lost its end.
-        hold.lineages.end_at(last.unwrap_or(MessageId::MIN));
+        hold.lineages.end_at(last.unwrap_or(checkpoint));
         if progress.has_void_record {
             hold.lose_record();
         }
@@ -160,9 +166,7 @@ impl Hold {
         hold.awaited = listing::read(progress);
         if let Some(stored) = progress.epoch {
             let last = stored.last.map_or(last, |earlier| earlier.min(last));
-            let epoch = Epoch::from_bits(stored.token);
-            hold.epoch = Some((epoch, EpochState::Inherited(last)));
-            hold.lineages.note_push(epoch, last);
+            hold.epoch = Some((Epoch::from_bits(stored.token), EpochState::Inherited(last)));
         }
         hold
     }
@@ -216,6 +220,7 @@ impl Hold {
     #[inline]
     pub(crate) fn settle(&mut self, calls: &mut Calls, checkpoint: Ordinal) {
         self.is_repeating &= checkpoint < self.started_to;
+        self.ahead_to.take_if(|id| ordinal(*id) <= checkpoint);
         let may_have_jobs = self.has_workers || self.is_waiting() || (self.epoch.is_some() && calls.count() > 0);
         if may_have_jobs != self.epoch.is_some() {
             self.epoch = may_have_jobs.then(|| (Epoch::random(&mut self.random), EpochState::New));
@@ -288,9 +293,11 @@ impl Hold {
         }
     }
 
-    /// Whether this message may have been replayed since a push of this epoch. A run of that push that has ended then does not count.
-    pub fn may_have_replayed(&self, id: MessageId, since: Epoch) -> bool {
-        !self.lineages.covers(since, id)
+    /// Whether a run of this message that has ended does not count, because it may precede a replay or the repeat of an earlier message.
+    pub fn is_outdated(&self, id: MessageId, epoch: Option<Epoch>) -> bool {
+        let may_be_replayed = epoch.is_some_and(|epoch| !self.lineages.covers(epoch, id));
+        let may_be_ahead = Some(id) <= self.ahead_to && !epoch.is_some_and(|epoch| self.accepts(Proof::Epoch(epoch), id));
+        may_be_replayed || may_be_ahead
     }
 
     /// Whether a worker or a former owner may yet report that this message is running or finished.
@@ -344,6 +351,7 @@ impl Hold {
         if let Some(call) = calls.get_mut(call) {
             call.state = CallState::Ahead { ids: ids.into(), job: call.state.job() };
             self.started_to = self.started_to.max(ids.last().copied().map_or(0, ordinal));
+            self.ahead_to = self.ahead_to.max(ids.last().copied());
             self.void();
         }
     }
@@ -355,7 +363,7 @@ impl Hold {
     }
 
     /// Whether a result for this message is valid.
-    pub(super) fn accepts(&self, proof: Proof, id: MessageId) -> bool {
+    pub fn accepts(&self, proof: Proof, id: MessageId) -> bool {
         #[cfg(test)]
         if super::planted::FAULT.get() == Some(super::planted::Fault::AcceptsStaleResults) {
             return true;
@@ -390,9 +398,13 @@ impl Hold {
     /// Adds what the next owner has to know to the checkpoint at this id.
     pub(crate) fn describe(&self, calls: &Calls, checkpoint: MessageId, progress: &mut Progress) {
         let without_calls = self.awaited.iter().chain(self.carried.jobs()).copied();
-        listing::write(&calls.jobs().chain(without_calls).collect(), progress);
-        progress.lineages = self.lineages.to_store(checkpoint, self.epoch.map(|(epoch, _)| epoch));
+        let jobs: BTreeSet<Job> = calls.jobs().chain(without_calls).collect();
+        listing::write(&jobs, progress);
+        // A seek can pass a running job, whose success still has to remove its dead letter.
+        let ended_to = jobs.iter().find_map(|job| job.message).map_or(checkpoint, |id| id.predecessor().min(checkpoint));
+        progress.lineages = self.lineages.to_store(ended_to, self.epoch.map(|(epoch, _)| epoch));
         progress.has_workers = self.may_have_jobs();
+        progress.ahead_to = self.ahead_to;
         progress.former_calls = self.former;
         progress.started_to = (self.started_to > ordinal(checkpoint)).then(|| id_of(self.started_to));
         progress.epoch = self.epoch.map(|(epoch, state)| match state {

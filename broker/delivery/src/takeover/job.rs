@@ -30,20 +30,21 @@ enum Guess {
 pub(super) struct RunningJob {
     ids: Vec<MessageId>,
     attempt: u32,
-    ended_in: Option<Epoch>,
+    epoch: Option<Epoch>,
+    has_ended: bool,
     guess: Guess,
     eviction_waits: u32,
     pub(super) has_letter: Option<bool>,
 }
 
 impl RunningJob {
-    pub(super) fn new(ids: &[MessageId], attempt: u32, ended_in: Option<Epoch>) -> Self {
-        Self { ids: ids.to_vec(), attempt, ended_in, guess: Guess::Next, eviction_waits: 0, has_letter: None }
+    pub(super) fn new(ids: &[MessageId], attempt: u32, epoch: Option<Epoch>, has_ended: bool) -> Self {
+        Self { ids: ids.to_vec(), attempt, epoch, has_ended, guess: Guess::Next, eviction_waits: 0, has_letter: None }
     }
 
     pub(super) fn next(&mut self, scope: &mut Scope<'_>, search: &mut Search) -> Found {
         let Some(&last) = self.ids.last().filter(|_| self.ids.is_sorted_by(|a, b| a < b)) else { return NEVER };
-        if self.ended_in.is_some_and(|epoch| scope.hold.may_have_replayed(last, epoch)) {
+        if self.has_ended && scope.hold.is_outdated(last, self.epoch) {
             return NEVER;
         }
         let is_passed = ordinal(last) <= scope.checkpoint.after;

@@ -48,10 +48,10 @@ impl Lineages {
         self.sent_to.get(&epoch.lineage()).is_some_and(|sent_to| id <= *sent_to)
     }
 
-    /// Those that may have unfinished messages, apart from that of the `present` epoch, which is stored anyway.
-    pub(super) fn to_store(&self, checkpoint: MessageId, present: Option<Epoch>) -> BTreeMap<u32, MessageId> {
+    /// Those that have sent messages after this one, apart from that of the `present` epoch, which is stored anyway.
+    pub(super) fn to_store(&self, after: MessageId, present: Option<Epoch>) -> BTreeMap<u32, MessageId> {
         let mut stored = self.sent_to.clone();
-        stored.retain(|lineage, sent_to| *sent_to > checkpoint && Some(*lineage) != present.map(Epoch::lineage));
+        stored.retain(|lineage, sent_to| *sent_to > after && Some(*lineage) != present.map(Epoch::lineage));
         stored
     }
 }

@@ -155,8 +155,9 @@ impl Disk {
         read: impl Fn(MessageId, u32) -> Chunk,
         now: Instant,
     ) -> Result<CallId, Unadopted> {
-        let Request { call, is_ahead, .. } =
-            self.claim(delivery, Claim::Running { ids: ids.leak(), attempt: 0, ended_in: None }, last, read, now)?.unwrap();
+        let Request { call, is_ahead, .. } = self
+            .claim(delivery, Claim::Running { ids: ids.leak(), attempt: 0, epoch: None, has_ended: false }, last, read, now)?
+            .unwrap();
         if is_ahead {
             let reply = Reply::Inconclusive;
             delivery

@@ -218,7 +218,7 @@ impl Owners {
         let is_attached = self.is_attached(worker);
         let Some(push) = self.workers[worker].push.as_mut().filter(|push| is_attached && push.call.is_none()) else { return };
         if let Ok(Some(request)) =
-            self.fixture.claim(Claim::Running { ids: vec![push.ids[0]].leak(), attempt: 1, ended_in: None })
+            self.fixture.claim(Claim::Running { ids: vec![push.ids[0]].leak(), attempt: 1, epoch: None, has_ended: false })
         {
             push.call = Some(request.call);
             push.is_ahead = request.is_ahead;

@@ -53,6 +53,25 @@ fn keys_keep_their_limits_and_slots_stay_busy_across_crashes_and_new_options() {
 }
 
 #[test]
+fn jobs_that_do_not_fit_a_new_order_do_not_hold_the_next_owner() {
+    simulate(seeds(4), async || {
+        let ordered = Limits::of_ordering(Ordering::Key);
+        let (scene, mut brokers) = Scene::start(Limits { per_key: 3, ..ordered }, workers_without_lists()).await;
+        let script = async {
+            scene.put(0, 40).await;
+            scene.put_some().await;
+            sleep(millis(0..4000)).await;
+            scene.change(ordered).await;
+            sleep(millis(0..1500)).await;
+            scene.stop_an_owner(&mut brokers, false).await;
+            scene.put_some().await;
+            scene.drain().await;
+        };
+        assert_eq!(scene.check(script).await, Ok(()));
+    });
+}
+
+#[test]
 fn a_planted_limit_that_is_one_too_high_is_found() {
     simulate(seeds(1), async || assert!(matches!(run_with_limit(4).await, Err(Violation::OverLimit(Group::Key(_), _)))));
 }

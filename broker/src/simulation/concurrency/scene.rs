@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_metadata::paths;
 use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::rpc::{self, Method};
 use parking_lot::Mutex;
@@ -228,12 +229,13 @@ impl Scene {
         self.referee.lock().check_ends(&letters.iter().map(Label::of).collect::<Vec<_>>());
     }
 
-    /// The balancer also moves partitions, at times of its own.
+    /// The balancer also moves partitions, at times of its own. Pushes stop at the new assignment, before the owner changes.
     async fn follow_owners(&self) {
-        let mut known = self.owners().await;
+        let assignment = || self.cluster.ensemble.lock().unwrap().get(&paths::assignment("q")).map(|node| node.payload);
+        let mut known = (self.owners().await, assignment());
         loop {
             sleep(CHECK_INTERVAL).await;
-            let owners = self.owners().await;
+            let owners = (self.owners().await, assignment());
             if owners != known {
                 tracing::info!("the owners have changed");
                 self.referee.lock().allow_pause(ADOPTION);

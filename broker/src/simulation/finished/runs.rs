@@ -25,8 +25,10 @@ pub(super) struct Runs {
     latest: BTreeMap<Label, Range<Instant>>,
     /// When the subscriber was last moved back to the beginning.
     pub(super) latest_seek: Option<Instant>,
-    /// While this is set, every job defers itself, which is not counted as a run.
-    pub(super) is_rate_limited: bool,
+    /// While this is set, every job defers itself after this time, which is not counted as a run.
+    pub(super) defers_after: Option<Duration>,
+    /// Replaces the random time of each run.
+    pub(super) run_time: Option<Duration>,
     pub(super) repeats: Vec<Label>,
     unannounced: Option<Label>,
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_protocol::generated::{TMessage, TPublishRequest, TPushFailure, TTask};
+use hqueue_protocol::key::partition_of_key;
 use hqueue_protocol::rpc::{self, Method};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -14,7 +15,7 @@ use super::runs::{Runs, Violation};
 use super::standby::Standby;
 use crate::simulation::clients::consumer::ConsumerWith;
 use crate::simulation::clients::worker::{DEFERRED, JobHandler, Sdk, Step, Worker};
-use crate::simulation::cluster::{Broker, Cluster, SESSION_TIMEOUT, address};
+use crate::simulation::cluster::{Broker, Cluster, SESSION_TIMEOUT, address, name};
 use crate::simulation::history::{Label, SharedHistory};
 use crate::simulation::world::host::{Host, millis};
 
@@ -72,11 +73,12 @@ impl Scene {
         let number = 10 + u8::try_from(self.workers.len()).unwrap();
         let runs = Arc::clone(&self.runs);
         let handler: JobHandler = Box::new(move |label, push| {
-            if runs.lock().is_rate_limited {
+            if let Some(time) = runs.lock().defers_after {
                 tracing::debug!(number, ?label, push.partition_i_d, "a job defers itself");
-                return (if fastrand::u8(..4) == 0 { millis(200..1000) } else { millis(1..5) }, Some(DEFERRED));
+                return (time, Some(DEFERRED));
             }
             let time = if fastrand::u8(..60) == 0 { millis(300..8000) } else { millis(10..70) };
+            let time = runs.lock().run_time.unwrap_or(time);
             tracing::debug!(number, ?sdk, ?label, ?time, push.partition_i_d, push.epoch, push.may_have_run, "a job starts");
             runs.lock().add(label, time, push.may_have_run.unwrap());
             (time, fails(label).then_some(TPushFailure::FAILED))
@@ -101,9 +103,21 @@ impl Scene {
         self.await_runs(fastrand::usize(1..80)).await;
     }
 
+    /// Adds jobs with a new key in this partition.
+    pub(super) async fn add_key(&mut self, partition: i16, jobs: u32) {
+        let is_new = |key: &u8| self.jobs.iter().all(|label| label.key != *key);
+        let key = (KEYS..u8::MAX)
+            .filter(is_new)
+            .find(|key| partition_of_key(&key_of(*key), PARTITIONS.unsigned_abs()) == partition)
+            .unwrap();
+        let labels: Vec<_> = (0..jobs).map(|number| Label { key, number }).collect();
+        self.put(&labels).await;
+        self.jobs.extend(labels);
+    }
+
     async fn put(&self, labels: &[Label]) {
         let messages: Vec<_> = labels.iter().copied().map(message).collect();
-        let key = format!("key-{}", labels[0].key).into_bytes();
+        let key = key_of(labels[0].key);
         let mut request = TPublishRequest::new(messages, None, key, None, None, None, None, None, None, None, None);
         request.idempotency_key = Some(format!("{:?}", labels[0]).into());
         let args = rpc::PublishArgs { queue_name: "q".into(), request };
@@ -166,6 +180,15 @@ impl Scene {
     pub(super) async fn cut_at(&self, step: Step) {
         let is_cut = timeout(Duration::from_secs(8), self.workers[0].1.cut_at(step)).await.is_ok();
         tracing::info!(?step, is_cut);
+    }
+
+    /// Moves all partitions to one broker, so that they share a worker's stream.
+    pub(super) async fn use_one_broker(&self) {
+        self.command::<rpc::SwitchBalancer>(rpc::SwitchBalancerArgs { on: false }).await;
+        for partition in 0..PARTITIONS {
+            self.command::<rpc::MovePartition>(rpc::MovePartitionArgs { queue_name: "q".into(), partition, broker: name(0) })
+                .await;
+        }
     }
 
     pub(super) async fn pause(&self) {
@@ -244,8 +267,12 @@ async fn lose_data(host: &Host) {
     host.reset_connections();
 }
 
+fn key_of(number: u8) -> Vec<u8> {
+    format!("key-{number}").into_bytes()
+}
+
 fn fails(label: Label) -> bool {
-    (label.number + 5 * u32::from(label.key)) % 23 == 22
+    label.key < KEYS && (label.number + 5 * u32::from(label.key)) % 23 == 22
 }
 
 fn message(label: Label) -> TMessage {

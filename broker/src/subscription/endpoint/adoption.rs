@@ -18,6 +18,9 @@ use crate::time::Moment;
 
 /// How long another call may be in the way of a job. That may be the job's own call on a broken stream, which then takes it over.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// The same at the end of a hold, while the whole partition waits, if that call has another message. An earlier job of its key that has
+/// ended is out of the way at once. One that is still running shows that this job does not fit a new order.
+const HOLD_PATIENCE: Duration = Duration::from_millis(400);
 
 /// Adopts the job, cancels it, or leaves it for a later try. `endpoint` is one that takes no other calls.
 pub async fn adopt(
@@ -31,11 +34,14 @@ pub async fn adopt(
     let Some(ownership) = gate.ownership.enter_call(named.partition) else { return };
     let age = named.present_age();
     let began = Moment(Moment::now().0.saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX)).max(0));
-    let tried_since = named.postponed_at.unwrap_or(named.named_at);
-    let mut batch = match Arc::clone(&source).adopt(named.clone(), Arc::clone(&endpoint.address), began).await {
+    let patience = || if named.was_postponed && source.is_behind_another(&named) { HOLD_PATIENCE } else { PATIENCE };
+    let adopted = Arc::clone(&source).adopt(named.clone(), Arc::clone(&endpoint.address), began).await;
+    let is_ahead = adopted.as_ref().map(|batch| batch.has_overtaken);
+    tracing::debug!(named.partition, id = ?named.ids.first(), has_ended = named.has_ended(), ?is_ahead, "a job is claimed");
+    let mut batch = match adopted {
         Ok(batch) => batch,
         Err(Unadopted::Later) => return link.postpone(named.id),
-        Err(Unadopted::NotYet) if tried_since.elapsed() < PATIENCE || gate.is_leaving(named.partition) => return,
+        Err(Unadopted::NotYet) if link.note_blocked(named.id) < patience() || gate.is_leaving(named.partition) => return,
         Err(_) if dispatcher.context.options().relaxes_key_order() => {
             // The job is in no lane, so any push could have its key.
             if let Some(handle) = link.take_named_exclusively(named.id) {

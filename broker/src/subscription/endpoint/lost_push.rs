@@ -34,7 +34,7 @@ pub(super) fn trace(link: &Link, flight: &mut Flight<'_>) -> Trace {
     let batch = &mut *flight.batch;
     let mut results = link.finished(partition);
     results.retain(|result| is_of_push(result, batch));
-    let (successes, failures): (Vec<_>, Vec<_>) = results.into_iter().partition(|result| result.is_consumed());
+    let (successes, mut failures): (Vec<_>, Vec<_>) = results.into_iter().partition(|result| result.is_consumed());
     let has_succeeded = |id| successes.iter().any(|result| result.has_succeeded && result.contains(id));
     batch.exchange.succeeded_to = batch.free_bodies().iter().copied().take_while(|id| has_succeeded(*id)).last();
     let Batch { attempts, messages, .. } = *batch;
@@ -56,6 +56,8 @@ pub(super) fn trace(link: &Link, flight: &mut Flight<'_>) -> Trace {
 
     let Some((id, _)) = open else { return Trace::Ended(Outcome::Consumed(messages), 0) };
     let attempt = if consumed == 0 { attempts.saturating_add(1) } else { 1 };
+    let may_be_earlier = consumed == 0 && has_uncounted_failures(flight.batch);
+    failures.retain(|result| !(may_be_earlier && matches!(result.end, End::Failed(_))));
     match failures.iter().find(|result| result.attempt == attempt && result.contains(*id)) {
         Some(result) if matches!(result.end, End::Failed(_)) => Trace::Ended(Outcome::Failed(result.error.to_string()), consumed),
         Some(result) => Trace::Ended(Outcome::Rejected(result.error.to_string()), consumed),
@@ -68,12 +70,19 @@ fn is_earlier_run(job: &NamedJob, flight: &Flight<'_>) -> bool {
     let is_counted = job.ids.first() == Some(&batch.first) && (1..=batch.attempts).contains(&job.attempt);
     if batch.is_adopted {
         // Neither the epoch nor the time of its push is known.
-        return is_counted || flight.source.is_replayed(job);
+        return is_counted || flight.source.is_outdated(job);
     }
     let has_other_epoch = job.epoch.is_some() && job.epoch != batch.epoch;
+    // If it was a success, a worker that says `was_over` also has it among its results.
+    let may_be_uncounted = job.was_over && job.epoch.is_some() && has_uncounted_failures(batch);
     // A deferral changes neither the attempt nor the epoch.
     let push_age = flight.active.trial.started.elapsed();
-    is_counted || has_other_epoch || job.present_age() > push_age + push_age / 100 + CLOCK_SLACK
+    is_counted || has_other_epoch || may_be_uncounted || job.present_age() > push_age + push_age / 100 + CLOCK_SLACK
+}
+
+/// A failure that has not counted, as in an outage, has the same attempt as the next push.
+fn has_uncounted_failures(batch: &Batch) -> bool {
+    batch.own_attempts().is_none() && batch.suspicion.failures > batch.attempts
 }
 
 fn is_of_push(result: &Finished, batch: &Batch) -> bool {

@@ -68,8 +68,11 @@ pub trait Source: Debug + Send + Sync {
     /// Starts a call for messages that a worker already holds. It does not need the turn.
     fn adopt(self: Arc<Self>, job: NamedJob, endpoint: Arc<str>, began: Moment) -> BoxFuture<'static, Result<Batch, Unadopted>>;
 
-    /// Whether this run has ended, and its messages may have been replayed since it began. Its result then does not count.
-    fn is_replayed(&self, job: &NamedJob) -> bool;
+    /// Whether the messages of a run that has ended have to run again, as after a replay.
+    fn is_outdated(&self, job: &NamedJob) -> bool;
+
+    /// Whether nothing but the call of another message can be in the way of this job's adoption.
+    fn is_behind_another(&self, job: &NamedJob) -> bool;
 
     /// Whether an operator has interrupted a message that the call still has.
     fn is_interrupted(&self, batch: &Batch) -> bool;

@@ -1,5 +1,6 @@
 //! What all workers of a subscription have said about one partition, at the end of its grace period.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,11 +30,30 @@ pub struct WorkerReports<'a> {
 }
 
 impl WorkerReports<'_> {
-    /// Whether any worker has named a job or a result of this partition.
-    pub fn exist(dispatcher: &Dispatcher, partition: i16) -> bool {
-        links_of(dispatcher).iter().any(|link| {
-            link.reported_partitions().contains_key(&partition) || link.named().iter().any(|job| job.partition == partition)
-        })
+    /// The results and the named jobs of this partition from workers that are leaving, or have left.
+    pub fn of_leaving_workers(dispatcher: &Dispatcher, partition: i16) -> (Vec<Arc<Finished>>, Vec<NamedJob>) {
+        let mut links = links_of(dispatcher);
+        links.retain(|link| link.is_leaving());
+        let results = links.iter().flat_map(|link| link.finished(partition)).collect();
+        let jobs = links.iter().flat_map(|link| link.named()).filter(|job| job.partition == partition).collect();
+        (results, jobs)
+    }
+
+    /// Forgets each ended run whose message is running again. This broker has kept such names while another owned the
+    /// partition. They would answer for the later run, or hold the partition while they wait for it.
+    pub fn drop_superseded(&self) {
+        // The ended runs are listed first, so that one that ends meanwhile does not supersede itself.
+        let mut ended = Vec::new();
+        for link in links_of(self.dispatcher) {
+            let jobs = link.named().into_iter().filter(|job| job.partition == self.source.partition() && job.has_ended());
+            ended.extend(jobs.map(|job| (Arc::clone(&link), job)));
+        }
+        let running = BTreeSet::from_iter(self.running());
+        for (link, job) in ended {
+            if job.ids.iter().any(|id| running.contains(id)) {
+                drop(link.take_named(job.id));
+            }
+        }
     }
 
     /// Waits for the workers that may be running any message, until they have reported or `--worker-timeout` has passed.

@@ -85,8 +85,10 @@ pub struct NamedJob {
     pub was_over: bool,
     /// When its result arrived.
     pub ended_at: Option<Instant>,
-    /// When its partition last put off its adoption.
-    pub postponed_at: Option<Instant>,
+    /// Its partition has put off its adoption until the end of a hold.
+    pub was_postponed: bool,
+    /// Since when something else has been in the way of its adoption.
+    pub blocked_since: Option<Instant>,
 }
 
 impl NamedJob {
@@ -101,7 +103,8 @@ impl NamedJob {
             epoch: None,
             was_over: false,
             ended_at: None,
-            postponed_at: None,
+            was_postponed: false,
+            blocked_since: None,
         }
     }
 
@@ -123,12 +126,7 @@ impl NamedJob {
         self.was_over || self.ended_at.is_some()
     }
 
-    /// A job that is still running is adopted whatever its epoch.
-    pub fn epoch_if_ended(&self) -> Option<Epoch> {
-        self.epoch.filter(|_| self.has_ended())
-    }
-
-    /// The time since it began.
+    /// The time since it began. It can be too short for a run that was over when it was named.
     pub fn present_age(&self) -> Duration {
         self.age.saturating_add(self.named_at.elapsed())
     }

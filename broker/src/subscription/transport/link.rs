@@ -177,6 +177,11 @@ impl Link {
         self.state.lock().results.postpone(id);
     }
 
+    /// Notes that something is in the way of a named job's adoption, and returns for how long that has been so.
+    pub fn note_blocked(&self, id: i64) -> Duration {
+        self.state.lock().results.note_blocked(id).map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// Ends the wait for [`news`](Self::news), because a partition can now decide about its named jobs.
     pub fn review_named(&self) {
         self.has_news.notify_one();

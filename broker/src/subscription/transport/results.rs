@@ -136,8 +136,13 @@ impl Results {
 
     pub(super) fn postpone(&mut self, id: i64) {
         if let Some(job) = self.named.get_mut(id) {
-            job.postponed_at = Some(Instant::now());
+            job.was_postponed = true;
+            job.blocked_since = None;
         }
+    }
+
+    pub(super) fn note_blocked(&mut self, id: i64) -> Option<Instant> {
+        Some(*self.named.get_mut(id)?.blocked_since.get_or_insert_with(Instant::now))
     }
 
     pub(super) fn report(&mut self, jobs: &TFinishedJobs, worker: Option<&Worker>) {

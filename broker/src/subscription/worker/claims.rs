@@ -40,7 +40,7 @@ pub(super) async fn claim_job<T>(
     start: impl FnOnce(&mut WorkerState, Request) -> T,
 ) -> Result<T, Unadopted> {
     let _one_at_a_time = worker.context().adopting.lock().await;
-    let claim = Claim::Running { ids: &job.ids, attempt: job.attempt, ended_in: job.epoch_if_ended() };
+    let claim = Claim::Running { ids: &job.ids, attempt: job.attempt, epoch: job.epoch, has_ended: job.has_ended() };
     Claimant::open(worker, claim).run(start).await?.ok_or(Unadopted::Never)
 }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Epoch, Event, HoldEvent, Jobs, Need, Recovery, Unadopted};
-use tokio::time::{Instant, sleep_until, timeout};
+use hqueue_delivery::{Action, Demand, Epoch, Event, Hold, HoldEvent, Jobs, Need, Proof, Recovery, Unadopted};
+use hqueue_metadata::paths;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::account::{reported_exchange, reported_flight};
 use super::claims::{await_regrouping, claim_results};
@@ -18,25 +19,34 @@ use crate::subscription::checkpoint::Checkpointed;
 use crate::subscription::endpoint::{Source, WorkerReports};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::report::{Call, What};
+use crate::subscription::transport::NamedJob;
 
-/// A slow metadata store delays the first push of an epoch by no more than this.
+/// A slow metadata store delays the first push of an epoch by no more than this, provided that it answers reads.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Regrouping may need calls to go on, so results wait for it only this often.
 const REGROUPING_WAITS: [Duration; 3] = [Duration::from_millis(250); 3];
 
 impl SubscriptionWorker {
-    /// Returns true if the reports of workers have yet to be applied, and then wakes `on_done` when they are.
-    pub fn collect_reports(self: &Arc<Self>, on_done: Waker) -> bool {
-        if self.is_resting() {
+    /// Returns true if the reports of a leaving worker have yet to be applied, and then wakes `on_done` when they are.
+    pub fn collect_last_reports(self: &Arc<Self>, on_done: Waker) -> bool {
+        let is_waiting = |hold: &Hold| hold.is_due() || hold.is_collecting();
+        if self.is_resting() || !is_waiting(self.lock().delivery.hold()) {
             return false;
         }
-        // The results of a worker that has left can be older than this owner, and are offered only twice a second.
-        let is_due = self.lock().delivery.hold().is_due();
-        let has_reports = is_due && WorkerReports::exist(&self.context.dispatcher, self.partition());
+        let (results, jobs) = WorkerReports::of_leaving_workers(&self.context.dispatcher, self.partition());
         self.update(|state| {
-            if has_reports {
-                state.handle(Event::Hold(HoldEvent::Reachable));
+            // Most of what a worker has left behind was applied by an earlier owner.
+            let hold = state.delivery.hold();
+            let checkpoint = state.delivery.report().checkpoint.id;
+            let is_open = |job: &NamedJob| {
+                let is_valid = |id| job.epoch.is_none_or(|epoch| hold.accepts(Proof::Epoch(epoch), id));
+                !job.has_ended() || job.ids.iter().any(|id| *id > checkpoint && (is_valid(*id) || hold.lists(*id)))
+            };
+            if !jobs.iter().any(is_open) && results.iter().all(|result| hold.valid_runs(result, checkpoint).is_empty()) {
+                return false;
             }
+            // Results that are older than this owner may not have begun its grace period yet.
+            state.handle(Event::Hold(HoldEvent::Reachable));
             let is_collecting = state.delivery.hold().is_collecting() && !state.is_closed;
             state.on_recovered = is_collecting.then_some(on_done);
             is_collecting
@@ -92,6 +102,7 @@ async fn collect(worker: &Arc<impl Host>, listed: &Jobs, since: Instant) {
         return;
     }
     note_successes(&**worker, &reports);
+    reports.drop_superseded();
     worker.update(|state| state.handle(Event::Hold(HoldEvent::ResultsApplied)));
     reports.adopt_jobs().await;
     // The next checkpoint makes these results void, so the record has to have them by then.
@@ -134,7 +145,16 @@ async fn apply_results(worker: &Arc<impl Host>, reports: &WorkerReports<'_>) -> 
 
 async fn store(worker: &Arc<impl Host + Checkpointed>, epoch: Epoch) {
     let mut write = pin!(worker.context().checkpoints.write_now(worker));
-    let is_written = timeout(STORE_TIMEOUT, &mut write).await.is_ok();
+    // A broker that gets no answer at all is about to lose the partition. The next owner would repeat every job of this epoch.
+    let is_only_slow = async {
+        sleep(STORE_TIMEOUT).await;
+        drop(worker.context().dispatcher.context.metadata.coordinator().get(paths::QUEUES).await);
+    };
+    let is_written = tokio::select! {
+        biased;
+        _ = &mut write => true,
+        () = is_only_slow => false,
+    };
     worker.update(|state| state.handle(Event::Hold(HoldEvent::Stored(epoch))));
     if !is_written {
         write.await;

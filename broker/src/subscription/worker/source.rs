@@ -108,9 +108,15 @@ impl Source for SubscriptionWorker {
         Box::pin(async move { adopt(&self, &job, endpoint, began).await })
     }
 
-    fn is_replayed(&self, job: &NamedJob) -> bool {
-        let Some((epoch, last)) = job.epoch_if_ended().zip(job.ids.last()) else { return false };
-        self.lock().delivery.hold().may_have_replayed(*last, epoch)
+    fn is_outdated(&self, job: &NamedJob) -> bool {
+        job.ids.last().is_some_and(|last| self.lock().delivery.hold().is_outdated(*last, job.epoch))
+    }
+
+    fn is_behind_another(&self, job: &NamedJob) -> bool {
+        let state = self.lock();
+        let report = state.delivery.report();
+        let is_waiting = |id: &MessageId| *id > report.checkpoint.id && !state.calls.values().any(|call| call.carries(*id));
+        report.phase.reads() && !state.delivery.details().is_cramped() && job.ids.first().is_some_and(is_waiting)
     }
 
     fn is_interrupted(&self, batch: &Batch) -> bool {

@@ -26,6 +26,7 @@ use super::consumer::{Consumer, ConsumerWith, PATIENCE, decode, encode, registra
 use crate::simulation::cluster::{BROKERS, Cluster, address};
 use crate::simulation::history::Label;
 use crate::simulation::world::host::{Host, millis};
+use crate::wire::read_id;
 
 const SLOW: Duration = Duration::from_millis(200);
 /// A handler returns this to have its job retried after `DEFERRAL`. It is not a value of the protocol.
@@ -70,7 +71,7 @@ impl Worker {
         Self::new(ConsumerWith { queue, history, handler }, threads, None).spawn(cluster, host)
     }
 
-    /// Runs until the handle is dropped.
+    /// Runs until the handle is dropped or its host crashes.
     pub fn spawn(self: &Arc<Self>, cluster: &Cluster, host: &Arc<Host>) -> AbortOnDropHandle<()> {
         self.spawn_for(0..BROKERS, cluster, host)
     }
@@ -80,8 +81,9 @@ impl Worker {
         let dial = cluster.switch.dial(host);
         let id = format!("worker-{}", fastrand::u32(..));
         let worker = Arc::clone(self);
+        let crashed = host.crashed.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
-            join_all(brokers.map(|broker| worker.stay_attached(broker, &dial, &id))).await;
+            crashed.run_until_cancelled(join_all(brokers.map(|broker| worker.stay_attached(broker, &dial, &id)))).await;
         }))
     }
 
@@ -150,7 +152,11 @@ impl Worker {
                 frame = reader.read(usize::MAX, PATIENCE) => {
                     let frame: TBrokerFrame = decode(&frame.ok()??);
                     let has_jobs = frame.pushes.iter().flatten().any(|push| push.messages.iter().flatten().next().is_some());
-                    pass(Step::PushSent, has_jobs)?;
+                    if pass(Step::PushSent, has_jobs).is_none() {
+                        // The pushes for the other slots are lost too.
+                        sleep(millis(0..300)).await;
+                        return None;
+                    }
                     self.receive(broker, frame, handlers)?;
                     heard = Instant::now();
                     continue;
@@ -232,6 +238,7 @@ impl Worker {
             }
             let label = Label::of(message);
             let (time, outcome) = (self.consumer.handler)(label, &push);
+            tracing::debug!(?label, id = ?message.id.as_ref().map(read_id), ?time, broker, push.attempt, "a run starts");
             // The handler's time is known in advance, so giving messages back needs no timer.
             let is_slow = began.elapsed() + time >= SLOW;
             if is_slow || (epoch.is_some() && consumed > 0) {

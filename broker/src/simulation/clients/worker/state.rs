@@ -96,7 +96,7 @@ impl State {
     pub(super) fn end_job(&mut self, id: i64, consumed: i32, failure: Option<i32>, is_slow: bool) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         job.result = Some(result_of(id, consumed, failure, None));
-        if let Some(finished) = job.finished().filter(|_| self.streams.is_empty() && job.name.epoch.is_some()) {
+        if let Some(finished) = job.finished().filter(|_| job.origin.is_none() && job.name.epoch.is_some()) {
             self.ledger.add_unconfirmed(finished);
         }
         let Some((broker, _)) = job.origin else { return self.name_jobs(|other, _| other == id) };
