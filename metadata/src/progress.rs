@@ -57,8 +57,8 @@ pub struct Progress {
     pub lineages: BTreeMap<u32, MessageId>,
     /// The unfinished messages up to this one may have run without a known result.
     pub started_to: Option<MessageId>,
-    /// The newest message that has run ahead of an unfinished one, and has to run again after it.
-    pub ahead_to: Option<MessageId>,
+    /// Messages that have run ahead of an unfinished one, and have to run again after it.
+    pub ahead: Vec<MessageId>,
     pub skips: Vec<PendingSkip>,
 }
 
@@ -157,8 +157,8 @@ struct Fields {
     lineages: Option<Lineages>,
     #[serde(skip_serializing_if = "Option::is_none")]
     started_to: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ahead_to: Option<String>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    ahead: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     skips: Vec<SkipFields>,
 }
@@ -230,7 +230,7 @@ impl Progress {
                 epoch: self.epoch.map(|epoch| Record::new(epoch.token, checkpoint)),
                 epoch_to: self.epoch.and_then(|epoch| epoch.last).map(|id| id.to_string()),
                 started_to: self.started_to.map(|id| id.to_string()),
-                ahead_to: self.ahead_to.map(|id| id.to_string()),
+                ahead: join(self.ahead.iter().map(MessageId::to_string)),
                 skips: self.skips.iter().map(SkipFields::new).collect(),
                 finished: self.first(ranges, checkpoint.id),
             };
@@ -265,7 +265,7 @@ impl Progress {
             skips: fields.skips.iter().filter_map(SkipFields::parse).collect(),
             selected: fields.selected.filter(Selection::is_valid),
             started_to: fields.started_to.and_then(|id| id.parse().ok()),
-            ahead_to: fields.ahead_to.and_then(|id| id.parse().ok()),
+            ahead: fields.ahead.split_whitespace().filter_map(|id| id.parse().ok()).collect(),
             ..progress
         }
     }

@@ -282,3 +282,34 @@ fn jobs_that_started_after_a_backup_run_again_when_it_is_restored() {
     let push = next_push(&mut attach(&restored, finished.into(), vec![]));
     assert_eq!((ids(&push)[0], push.may_have_run), (backlog[1], Some(true)));
 }
+
+#[test]
+fn the_batch_of_a_late_worker_holds_only_its_key_and_counts_in_full() {
+    let mut broker = Broker::start();
+    broker.create("q", 1);
+    broker.run(&["add_subscriber", "q", "s", "--ordering", "key", "--batch-messages", "2", "--worker-timeout", "5m"]).text();
+    broker.run(&[&["put", "q", "--topic", "t", "--key", "a"], &["job"; 100][..]].concat()).text();
+    let mut late = attach(&broker, vec![], vec![]);
+    let mut push = next_push(&mut late);
+    while ids(&push).len() < 2 {
+        late.answer(&push);
+        push = next_push(&mut late);
+    }
+    broker.stop();
+    broker.restart();
+
+    broker.run(&["put", "q", "--topic", "t", "--key", "b", "other"]).text();
+    let request = TRegistration { worker_i_d: Some("other".to_owned()), ..registration("s", "") };
+    let mut other = Stream::try_attach(&broker, "host-2", request).unwrap().0;
+    let passing = next_push(&mut other);
+    assert_eq!(passing.messages.as_ref().unwrap()[0].value.as_deref(), Some(&b"other"[..]));
+    other.answer(&passing);
+    other.write(&TConsumerFrame::new(None, true, None, None, None));
+    assert_eq!(other.last_error(), None);
+
+    let sent = ids(&push);
+    let job = TRunningJob::new(-1, 0, vec![sent[0].into(), sent[1].into()], 0, 1, push.epoch, true);
+    let mut late = attach(&broker, vec![consumed(&push, &sent)], vec![job]);
+    late.write(&TConsumerFrame::new(vec![TPushResult::new(-1, 2, None, None, None, None, None, None)], None, None, None, None));
+    assert!(ids(&next_push(&mut late))[0] > sent[1]);
+}

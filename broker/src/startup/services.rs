@@ -142,6 +142,10 @@ impl Services {
         let began = tokio::time::Instant::now();
         self.announce_stop();
         while self.has_unapplied_reports() && began.elapsed() < REPORTS_TIMEOUT {
+            // A call that began now would have too little of the shutdown's time.
+            for subscription in self.context.registry.queues().iter().flat_map(|queue| queue.subscriptions()) {
+                subscription.gate().close();
+            }
             tokio::time::sleep(REPORTS_CHECK).await;
         }
         // The handovers do whatever is left.
@@ -184,6 +188,9 @@ impl Services {
         let attached = Arc::clone(&self.attached);
         let stop = self.context.scope.stop.clone();
         members.begin_stop();
+        if !members.has_successor() {
+            return attached.begin_last_stop();
+        }
         self.context.scope.spawn(async move {
             let mut changes = members.watch();
             while members.has_successor() {

@@ -12,13 +12,14 @@ pub struct Gate {
     pub ownership: Arc<Ownership>,
     queue_disabled: Arc<AtomicBool>,
     paused: AtomicBool,
+    is_closed: AtomicBool,
     is_held: bool,
     stop: CancellationToken,
 }
 
 impl Gate {
     pub const fn new(ownership: Arc<Ownership>, queue_disabled: Arc<AtomicBool>, is_held: bool, stop: CancellationToken) -> Self {
-        Self { ownership, queue_disabled, paused: AtomicBool::new(false), is_held, stop }
+        Self { ownership, queue_disabled, paused: AtomicBool::new(false), is_closed: AtomicBool::new(false), is_held, stop }
     }
 
     pub fn is_disabled(&self) -> bool {
@@ -39,12 +40,18 @@ impl Gate {
         self.paused.swap(paused, Ordering::AcqRel)
     }
 
+    /// Starts no more calls, because the broker is about to stop. Running jobs are still adopted.
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+    }
+
     /// The broker is stopping, or is giving up the partition.
     pub fn is_leaving(&self, partition: i16) -> bool {
         self.stop.is_cancelled() || self.ownership.held(partition).is_none() || self.ownership.is_draining(partition)
     }
 
     pub fn is_open(&self, partition: i16) -> bool {
-        !(self.is_held || self.is_disabled() || self.is_paused() || self.is_leaving(partition))
+        let is_closed = self.is_closed.load(Ordering::Acquire);
+        !(is_closed || self.is_held || self.is_disabled() || self.is_paused() || self.is_leaving(partition))
     }
 }

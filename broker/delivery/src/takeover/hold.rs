@@ -3,7 +3,7 @@
 //! The checkpoint says whether there were workers, and lists their slow jobs. Once a consumer can reach the next owner, that sends nothing
 //! for [`JOB_GRACE`], which covers the jobs that were too new for the list. After that, only the listed jobs of absent workers wait.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hqueue_metadata::{Progress, StoredEpoch};
@@ -31,6 +31,8 @@ const MAX_GRACE: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// An error that outlasts this is probably about the claimed messages alone, and no longer holds the others.
 const MAX_FAILING_TIME: Duration = Duration::from_secs(60);
+/// These take 5 KB of the checkpoint. The oldest give way, since they have most likely run again.
+const MAX_AHEAD: usize = 256;
 
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -53,6 +55,8 @@ pub enum HoldEvent<'a> {
     FormerCalls(Option<u64>),
     /// The first half of [`Recovery::Collect`] is done.
     ResultsApplied,
+    /// This worker has not reported, and calls now stand in for its listed jobs.
+    Absent(u64),
     /// All of it is done. If the partition `is_leaving`, its next owner has to do it again.
     Collected { is_leaving: bool },
     /// [`Recovery::Store`] has ended. If it has failed, delivery goes on. Until a write succeeds, a crash leads back to the previous epoch.
@@ -112,6 +116,8 @@ pub struct Hold {
     epoch: Option<(Epoch, EpochState)>,
     /// Jobs without a call, whose workers have yet to report.
     awaited: BTreeSet<Job>,
+    /// By worker: the messages of its larger pushes, while calls stand in for it. Only the first message of each key has such a call.
+    held: BTreeMap<u64, Vec<Job>>,
     carried: Carried,
     lineages: Lineages,
     /// The token of a former owner's calls. It is 0 once a seek has made their results void.
@@ -122,8 +128,8 @@ pub struct Hold {
     started_to: Ordinal,
     /// Some of them have been sent again, and the checkpoint has yet to pass the others.
     is_repeating: bool,
-    /// The newest message that has run ahead of an unfinished one. Other brokers still have that run's name and result.
-    ahead_to: Option<MessageId>,
+    /// Messages that have run ahead of an unfinished one. Other brokers still have the names and results of those runs.
+    ahead: BTreeSet<MessageId>,
     /// A seek or a new order has released a job, so one that cannot be adopted is no sign of lost results.
     is_repositioned: bool,
     failing_since: Option<Instant>,
@@ -140,13 +146,14 @@ impl Hold {
             has_workers: progress.has_workers,
             epoch: progress.has_workers.then(|| (Epoch::random(&mut random), EpochState::New)),
             awaited: BTreeSet::new(),
+            held: BTreeMap::new(),
             carried: Carried::new(),
             lineages: Lineages::new(progress.lineages.clone()),
             former: progress.former_calls,
             inherited_to: last.map_or(0, ordinal),
             started_to: progress.started_to.map_or(0, ordinal),
             is_repeating: false,
-            ahead_to: progress.ahead_to,
+            ahead: progress.ahead.iter().copied().collect(),
             is_repositioned: false,
             failing_since: None,
             revision: progress.has_workers.into(),
@@ -190,6 +197,9 @@ impl Hold {
                 self.wait = Wait::Due;
                 self.is_repositioned |= call <= obsolete_to;
                 self.awaited.extend(calls.find(call).into_iter().flat_map(OpenCall::jobs));
+                // If the worker is back, its results count for the whole of its pushes.
+                let held = self.take_held(calls, call);
+                self.awaited.extend(held.into_iter().map(|job| Job { is_running: true, ..job }));
                 self.note_doubt(calls, call);
             }
             HoldEvent::FormerCalls(token) => {
@@ -197,6 +207,10 @@ impl Hold {
                 self.revision += 1;
             }
             HoldEvent::ResultsApplied => self.collecting = Collecting::Jobs,
+            HoldEvent::Absent(worker) => {
+                let is_held = |job: &&Job| job.worker == worker && !job.is_running && job.message.is_some();
+                self.held.insert(worker, self.awaited.iter().filter(is_held).copied().collect());
+            }
             HoldEvent::Collected { is_leaving } => {
                 self.collecting = Collecting::Nothing;
                 if is_leaving {
@@ -220,7 +234,9 @@ impl Hold {
     #[inline]
     pub(crate) fn settle(&mut self, calls: &mut Calls, checkpoint: Ordinal) {
         self.is_repeating &= checkpoint < self.started_to;
-        self.ahead_to.take_if(|id| ordinal(*id) <= checkpoint);
+        while self.ahead.first().is_some_and(|id| ordinal(*id) <= checkpoint || self.ahead.len() > MAX_AHEAD) {
+            self.ahead.pop_first();
+        }
         let may_have_jobs = self.has_workers || self.is_waiting() || (self.epoch.is_some() && calls.count() > 0);
         if may_have_jobs != self.epoch.is_some() {
             self.epoch = may_have_jobs.then(|| (Epoch::random(&mut self.random), EpochState::New));
@@ -234,6 +250,9 @@ impl Hold {
     pub(crate) fn on_reply(&mut self, calls: &Calls, call: CallId, reply: Reply) {
         if self.epoch.is_some() && matches!(reply, Reply::All | Reply::Rejected | Reply::Failed(_)) {
             self.carried.add(calls, call);
+        }
+        if !self.held.is_empty() {
+            self.take_held(calls, call);
         }
     }
 
@@ -296,7 +315,7 @@ impl Hold {
     /// Whether a run of this message that has ended does not count, because it may precede a replay or the repeat of an earlier message.
     pub fn is_outdated(&self, id: MessageId, epoch: Option<Epoch>) -> bool {
         let may_be_replayed = epoch.is_some_and(|epoch| !self.lineages.covers(epoch, id));
-        let may_be_ahead = Some(id) <= self.ahead_to && !epoch.is_some_and(|epoch| self.accepts(Proof::Epoch(epoch), id));
+        let may_be_ahead = self.ahead.contains(&id) && !epoch.is_some_and(|epoch| self.accepts(Proof::Epoch(epoch), id));
         may_be_replayed || may_be_ahead
     }
 
@@ -351,7 +370,7 @@ impl Hold {
         if let Some(call) = calls.get_mut(call) {
             call.state = CallState::Ahead { ids: ids.into(), job: call.state.job() };
             self.started_to = self.started_to.max(ids.last().copied().map_or(0, ordinal));
-            self.ahead_to = self.ahead_to.max(ids.last().copied());
+            self.ahead.extend(ids.last());
             self.void();
         }
     }
@@ -404,7 +423,7 @@ impl Hold {
         let ended_to = jobs.iter().find_map(|job| job.message).map_or(checkpoint, |id| id.predecessor().min(checkpoint));
         progress.lineages = self.lineages.to_store(ended_to, self.epoch.map(|(epoch, _)| epoch));
         progress.has_workers = self.may_have_jobs();
-        progress.ahead_to = self.ahead_to;
+        progress.ahead = self.ahead.iter().copied().collect();
         progress.former_calls = self.former;
         progress.started_to = (self.started_to > ordinal(checkpoint)).then(|| id_of(self.started_to));
         progress.epoch = self.epoch.map(|(epoch, state)| match state {
@@ -459,6 +478,10 @@ impl Hold {
 
     fn is_waiting(&self) -> bool {
         self.wait != Wait::None || self.collecting != Collecting::Nothing
+    }
+
+    fn take_held(&mut self, calls: &Calls, call: CallId) -> Vec<Job> {
+        calls.job_of(call).and_then(|job| self.held.remove(&job.worker)).unwrap_or_default()
     }
 
     fn note_doubt(&mut self, calls: &mut Calls, call: CallId) {

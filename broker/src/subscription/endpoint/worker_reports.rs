@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Finished, Jobs};
+use hqueue_delivery::{Event, Finished, HoldEvent, Jobs};
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep};
 
@@ -99,11 +99,16 @@ impl WorkerReports<'_> {
     /// Each job becomes a call on a stream that has ended, so it is found again or lost like any other.
     async fn adopt_absent(&self) {
         for (worker, ids) in self.listed.iter().filter(|(worker, _)| self.is_absent(**worker)) {
+            let mut has_calls = false;
             for id in ids {
                 let job = NamedJob { id: -1, partition: self.source.partition(), ids: [*id].into(), ..NamedJob::empty() };
                 let link = Arc::new(Link::absent(*worker, job.clone(), self.since));
                 let endpoint = self.dispatcher.context.endpoint(EndpointSpec::attached(&format!("absent-worker-{worker:x}"), 0));
                 adopt(self.dispatcher, &endpoint, &link, Arc::clone(self.source), job).await;
+                has_calls |= endpoint.is_busy();
+            }
+            if has_calls {
+                Arc::clone(self.source).notify(Event::Hold(HoldEvent::Absent(*worker)));
             }
         }
     }

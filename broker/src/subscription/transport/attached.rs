@@ -74,10 +74,12 @@ impl AttachedConsumers {
         links.departed.values().filter(|(name, _)| name.belongs_to(queue, subscriber)).map(|(_, link)| Arc::clone(link)).collect()
     }
 
-    /// The consumers of all subscribers that have asked to leave, or have left results behind. They will tell no other broker.
+    /// The consumers of all subscribers that may tell no other broker what they have reported. During the last stop that can be any of
+    /// them, because their signals may be only a moment behind the broker's.
     pub fn outgoing(&self) -> Vec<(ConsumerName, Arc<Link>)> {
         let links = self.0.lock();
-        links.leaving.values().chain(links.departed.values()).filter(|(_, link)| link.is_leaving()).cloned().collect()
+        let all = links.serving.values().chain(links.leaving.values()).chain(links.departed.values());
+        all.filter(|(_, link)| links.is_last_stop || link.is_leaving()).cloned().collect()
     }
 
     /// Whether this broker is stopping, and no other can take its partitions.

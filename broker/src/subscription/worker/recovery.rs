@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Epoch, Event, Hold, HoldEvent, Jobs, Need, Proof, Recovery, Unadopted};
 use hqueue_metadata::paths;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::account::{reported_exchange, reported_flight};
 use super::claims::{await_regrouping, claim_results};
-use super::host::Host;
+use super::host::{Host, until};
 use super::keeper;
 use super::state::WorkerState;
 use super::subscription_worker::SubscriptionWorker;
@@ -23,11 +23,13 @@ use crate::subscription::transport::NamedJob;
 
 /// A slow metadata store delays the first push of an epoch by no more than this, provided that it answers reads.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A move waits for an ordinary grace period, but not for an absent worker, because the partition's other subscribers wait too.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Regrouping may need calls to go on, so results wait for it only this often.
 const REGROUPING_WAITS: [Duration; 3] = [Duration::from_millis(250); 3];
 
 impl SubscriptionWorker {
-    /// Returns true if the reports of a leaving worker have yet to be applied, and then wakes `on_done` when they are.
+    /// Returns true if a move has to wait for the reports of a leaving worker to be applied, and then wakes `on_done` when it can go on.
     pub fn collect_last_reports(self: &Arc<Self>, on_done: Waker) -> bool {
         let is_waiting = |hold: &Hold| hold.is_due() || hold.is_collecting();
         if self.is_resting() || !is_waiting(self.lock().delivery.hold()) {
@@ -47,9 +49,19 @@ impl SubscriptionWorker {
             }
             // Results that are older than this owner may not have begun its grace period yet.
             state.handle(Event::Hold(HoldEvent::Reachable));
-            let is_collecting = state.delivery.hold().is_collecting() && !state.is_closed;
-            state.on_recovered = is_collecting.then_some(on_done);
-            is_collecting
+            if !state.delivery.hold().is_collecting() || state.is_closed {
+                return false;
+            }
+            if let Some(deadline) = state.move_deadline {
+                return Instant::now() < deadline;
+            }
+            let deadline = *state.move_deadline.insert(Instant::now() + MOVE_TIMEOUT);
+            let worker = Arc::clone(self);
+            self.context.scope.spawn_until_stop(async move {
+                let _ = timeout_at(deadline, until(&worker, |state| state.move_deadline.is_none())).await;
+                on_done.wake();
+            });
+            true
         })
     }
 }
@@ -68,14 +80,12 @@ pub(super) fn schedule(worker: &Arc<impl Host + Checkpointed>, state: &mut Worke
 async fn run(worker: Arc<impl Host + Checkpointed>) {
     let mut since = Instant::now();
     loop {
-        let (action, on_recovered) = worker.update(|state| {
+        let action = worker.update(|state| {
             let action = if state.is_closed { None } else { state.poll(Demand::Recovery) };
             state.is_recovering = action.is_some();
-            (action, state.on_recovered.take_if(|_| !state.is_recovering))
+            state.move_deadline.take_if(|_| action.is_none());
+            action
         });
-        if let Some(waker) = on_recovered {
-            waker.wake();
-        }
         match action {
             Some(Action::Recover(Recovery::WaitUntil(until))) => sleep_until(until).await,
             Some(Action::Recover(Recovery::Collect(listed))) => {

@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::task::Waker;
 use std::time::Duration;
 
 use hqueue_delivery::{
@@ -92,8 +91,8 @@ pub(super) struct WorkerState {
     pub(super) timers: Timers,
     /// The task that ends the hold is running.
     pub(super) is_recovering: bool,
-    /// Wakes a move of the partition that waits for that task.
-    pub(super) on_recovered: Option<Waker>,
+    /// Set while a move of the partition waits for that task.
+    pub(super) move_deadline: Option<Instant>,
     /// The revision of the hold for which a write of the checkpoint was last asked for.
     hold_revision: u64,
     /// Set while calls outlast a handover on this broker.
@@ -133,7 +132,7 @@ impl WorkerState {
             timers: Timers::new(Instant::now()),
             letters,
             is_recovering: false,
-            on_recovered: None,
+            move_deadline: None,
             hold_revision: 0,
             outlasting: None,
             keeping: Keeping::default(),

@@ -219,7 +219,7 @@ impl Attachment {
         let scope = &self.context.scope;
         scope.stop.cancelled().await;
         scope.abort.run_until_cancelled(self.drained()).await;
-        if self.link.is_leaving() && self.link.released_at().is_none() {
+        if self.link.is_leaving() && self.link.released_at().is_none() && !self.link.has_reports() {
             // `detached` is about to end the stream without an error, which tells the consumer that its results are stored.
             scope.abort.cancelled().await;
         }
