@@ -21,7 +21,7 @@ use super::parts::{BrokerParts, QueueParts, assemble};
 use super::report::{Calls, Reporter};
 use super::resumes::{ResumeVia, Resumes};
 use super::status::{Conditions, Status};
-use super::transport::{EndpointSpec, Link, Takes};
+use super::transport::{EndpointSpec, Link, NamedJob, Takes};
 use super::worker::{SubscriptionWorker, WorkerContext, apply_filter};
 use crate::memory::Budget;
 use crate::partition::TopicFilter;
@@ -394,7 +394,9 @@ impl Subscription {
         }
         let mut jobs = link.named();
         // The result of an earlier job of its key may make a running one the next in its order.
-        jobs.sort_by_key(|job| job.ids.first().copied());
+        // Delivery does not wait for the runs that it has passed, so those go last.
+        let is_passed = |job: &NamedJob| self.worker(job.partition).is_some_and(|worker| worker.has_passed(job));
+        jobs.sort_by_cached_key(|job| (is_passed(job), job.ids.first().copied()));
         for job in jobs {
             if awaiting.contains(&job.partition) {
                 link.postpone(job.id);

@@ -75,7 +75,7 @@ impl WorkerReports<'_> {
         self.named().iter().filter(|job| !job.has_ended()).flat_map(|job| job.ids.iter().copied()).collect()
     }
 
-    /// Returns once every named job is adopted or cancelled, and the listed jobs of absent workers are kept for them.
+    /// Returns once every named job that delivery depends on is adopted or cancelled, and the listed jobs of absent workers are kept.
     pub async fn adopt_jobs(&self) {
         // Each stream adopts its own jobs.
         for link in links_of(self.dispatcher) {
@@ -83,7 +83,7 @@ impl WorkerReports<'_> {
         }
         let mut fewest = usize::MAX;
         let mut progressed = Instant::now();
-        while let left @ 1.. = self.named().len() {
+        while let left @ 1.. = self.named().iter().filter(|job| !self.source.has_passed(job)).count() {
             if left < fewest {
                 fewest = left;
                 progressed = Instant::now();

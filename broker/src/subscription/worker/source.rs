@@ -112,6 +112,10 @@ impl Source for SubscriptionWorker {
         job.ids.last().is_some_and(|last| self.lock().delivery.hold().is_outdated(*last, job.epoch))
     }
 
+    fn has_passed(&self, job: &NamedJob) -> bool {
+        job.has_ended() && job.ids.last().is_some_and(|last| *last <= self.lock().delivery.report().checkpoint.id)
+    }
+
     fn is_behind_another(&self, job: &NamedJob) -> bool {
         let state = self.lock();
         let report = state.delivery.report();

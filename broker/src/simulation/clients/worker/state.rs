@@ -119,6 +119,9 @@ impl State {
         for id in running.iter().filter_map(|job| job.push_i_d).filter(|id| !self.jobs.contains_key(id)) {
             self.give_back(id);
         }
+        if self.is_leaving {
+            drop(self.streams[&broker].try_send(TConsumerFrame::new(None, true, None, None, None)));
+        }
     }
 
     pub(super) fn end_stream(&mut self, broker: u8) {
