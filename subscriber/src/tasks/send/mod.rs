@@ -6,12 +6,12 @@
 mod backlog;
 mod calls;
 mod requests;
+mod runtimes;
 
 use std::mem::take;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::runtime::{self, Handle};
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, timeout};
@@ -34,21 +34,21 @@ type Inbox = UnboundedSender<Vec<Job>>;
 
 /// One task for each runtime that enqueues, so that none depends on another that is idle or has shut down.
 #[derive(Debug, Default)]
-pub(super) struct Feeders(Mutex<Vec<(runtime::Id, Inbox, AbortOnDropHandle<()>)>>);
+pub(super) struct Feeders(Mutex<Vec<(u64, Inbox, AbortOnDropHandle<()>)>>);
 
 impl Feeders {
     pub(super) fn submit(&self, connection: &Connection, jobs: Vec<Job>) {
-        let runtime = Handle::current().id();
+        let (runtime_id, runtime) = runtimes::for_caller();
         let mut feeders = self.0.lock();
         feeders.retain(|(_, inbox, _)| !inbox.is_closed());
-        if let Some((_, inbox, _)) = feeders.iter().find(|(id, ..)| *id == runtime) {
+        if let Some((_, inbox, _)) = feeders.iter().find(|(id, ..)| *id == runtime_id) {
             // If the runtime is shutting down, the jobs are dropped, which settles them.
             return drop(inbox.send(jobs));
         }
         let (inbox, arrivals) = mpsc::unbounded_channel();
         drop(inbox.send(jobs));
-        let task = tokio::spawn(Box::pin(Feeder::run(connection.without_feeders(), Backlog::new(arrivals))));
-        feeders.push((runtime, inbox, AbortOnDropHandle::new(task)));
+        let task = runtime.spawn(Box::pin(Feeder::run(connection.without_feeders(), Backlog::new(arrivals))));
+        feeders.push((runtime_id, inbox, AbortOnDropHandle::new(task)));
     }
 }
 
