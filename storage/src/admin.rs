@@ -131,6 +131,11 @@ pub trait StoreAdmin: MessageStore {
         Box::pin(ready(Vec::new()))
     }
 
+    /// Like [`inspect`](Self::inspect), for what may be intended and so must not fail a check.
+    fn inspect_for_notices(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(ready(Vec::new()))
+    }
+
     /// The host that stores each partition, or `None` if that is the owning broker.
     fn data_hosts<'a>(&'a self, _name: &'a str, _partitions: i16) -> BoxFuture<'a, Result<Option<Vec<String>>, StoreError>> {
         Box::pin(ready(Ok(None)))

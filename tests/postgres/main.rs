@@ -22,6 +22,7 @@ mod migrate;
 mod neighbours;
 mod operating;
 mod outbox;
+mod outsiders;
 mod pooler;
 mod restores;
 mod returning;

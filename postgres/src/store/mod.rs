@@ -13,6 +13,7 @@ mod insert;
 pub(crate) mod load;
 mod lock;
 mod lost;
+mod outsiders;
 mod owner;
 mod page;
 mod pool;
@@ -280,6 +281,16 @@ impl StoreAdmin for PostgresStore {
                     .push("the disk of PostgreSQL was full within the last minute: add space, or truncate a queue".to_owned());
             }
             warnings
+        })
+    }
+
+    fn inspect_for_notices(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            match timeout(INSPECT_TIMEOUT, outsiders::notices(self.shared.pool.for_store(), pool::Role::Read)).await {
+                Ok(Ok(notices)) => notices,
+                Ok(Err(error)) if !error.is_retryable() => vec![format!("publications and grants cannot be inspected: {error}")],
+                _ => Vec::new(),
+            }
         })
     }
 }

@@ -16,6 +16,7 @@ use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
 use super::columns::unsigned;
+use super::outsiders::warn_of_new_table;
 use super::pool::{Client, Parameters, Pool, Role};
 use super::shared::failed;
 use crate::connection::DEADLINE;
@@ -109,7 +110,7 @@ impl Table {
     async fn create(&self, pool: &Pool) -> Result<(), Error> {
         let client = pool.for_queue(self.uid);
         let sql = self.definition(!client.query(Role::Read, HAS_LZ4, &[]).await?.is_empty());
-        create_table(client, Role::Write, &sql).await
+        create_table(client, Role::Write, &self.name, &sql).await
     }
 
     /// Safe to repeat. The tables go first, which makes room on a full disk.
@@ -193,12 +194,14 @@ pub(super) fn give_to_group(name: &str) -> String {
 }
 
 /// Runs a table's definition. It is no error if another broker was faster.
-pub(super) async fn create_table(client: Client<'_>, role: Role, sql: &str) -> Result<(), Error> {
+pub(super) async fn create_table(client: Client<'_>, role: Role, name: &str, sql: &str) -> Result<(), Error> {
     let exists = [SqlState::DUPLICATE_TABLE, SqlState::DUPLICATE_OBJECT, SqlState::UNIQUE_VIOLATION];
     match client.script(role, sql, DEADLINE).await {
-        Err(error) if error.code().is_some_and(|code| exists.contains(code)) => Ok(()),
-        result => result,
+        Err(error) if error.code().is_some_and(|code| exists.contains(code)) => return Ok(()),
+        result => result?,
     }
+    warn_of_new_table(client, role, name.trim_matches('"')).await;
+    Ok(())
 }
 
 /// Drops a table if it exists.

@@ -43,7 +43,7 @@ impl PostgresHistory {
     async fn insert(&self, rows: &[HistoryRow]) -> Result<(), Error> {
         let queue = &self.queue;
         if !self.exists(Role::WriteHistory).await? {
-            create_table(queue.client(), Role::WriteHistory, &table::definition(&queue.table)).await?;
+            create_table(queue.client(), Role::WriteHistory, &queue.table.history, &table::definition(&queue.table)).await?;
         }
         let Columns { times, partitions, keys, values } = Columns::of(rows);
         let parameters: Parameters<'_> = &[&times, &partitions, &keys, &values];

@@ -8,7 +8,7 @@ use hqueue_storage::store::StoredQueue;
 use crate::api::context::Context;
 use crate::catalog::Loss;
 use crate::placement::Placement;
-use crate::problem::Kind;
+use crate::problem::{Kind, Severity};
 
 /// Work takes turns for memory all the time, but a turn comes within milliseconds. Reads give up after 8 s.
 const MAX_MEMORY_WAIT: Duration = Duration::from_secs(5);
@@ -73,7 +73,13 @@ pub fn of_pinned(context: &Context, broker: &str) -> Option<TProblem> {
 pub async fn inspect(context: &Context) {
     let mut found = of_unserved_data(context, None).await;
     if context.store.outage().is_none() {
-        found.extend(context.store.inspect().await.into_iter().map(|text| Kind::Storage.problem(text)));
+        let (warnings, notices) = tokio::join!(context.store.inspect(), context.store.inspect_for_notices());
+        found.extend(warnings.into_iter().map(|text| Kind::Storage.problem(text)));
+        for text in notices {
+            let mut notice = Kind::Settings.problem(text);
+            Severity::Notice.assign(&mut notice);
+            found.push(notice);
+        }
     }
     *context.inspected.lock() = found;
 }
