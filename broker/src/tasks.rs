@@ -4,7 +4,7 @@
 //!
 //! | Task | Count |
 //! |---|---|
-//! | Thrift listener, HTTP listener, reconciler, memory balancer, history sampler, problem log and exchange of trends (every 10 s), watchdog and janitor of unused records (every 30 s), watch on reserved consumers | 1 each |
+//! | Thrift listener, HTTP listener, reconciler, memory balancer, history sampler, problem log, exchange of trends and writer of run times (every 10 s), watchdog and janitor of unused records (every 30 s), watch on reserved consumers | 1 each |
 //! | Client connection, including its waiting fetches | 1 per connection |
 //! | `MessageSender`s | 1 per busy connection to a Thrift server or webhook, and 1 per stream until it has been idle for a second |
 //! | Stream, with its heartbeats and checks if it is attached | 1 per consumer, and 2 per connection that streams share |

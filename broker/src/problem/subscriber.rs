@@ -34,7 +34,7 @@ pub fn decide(status: &mut TSubscriptionStatus, queue: &str, findings: &Findings
         problems.push(Kind::Expired.problem(format!("nothing delivered, and {expired} expired unread")));
     }
     problems.extend(of_keys(status));
-    problems.extend(of_ready_messages(status, findings));
+    problems.extend(of_ready_messages(status, findings, &problems));
     for topic in status.paused_topics.iter().flatten().take(LISTED_TASKS) {
         let summary = format!("topic {} is paused", escaped(topic));
         problems.push(TProblem { topic: Some(topic.clone()), ..Kind::TaskPaused.problem(summary) });
@@ -122,10 +122,10 @@ fn of_keys(status: &TSubscriptionStatus) -> Vec<TProblem> {
     problems
 }
 
-fn of_ready_messages(status: &TSubscriptionStatus, findings: &Findings) -> Vec<TProblem> {
+fn of_ready_messages(status: &TSubscriptionStatus, findings: &Findings, known: &[TProblem]) -> Vec<TProblem> {
     let Some(workload) = status.workload.as_ref().filter(|workload| workload.ready > Some(0)) else { return Vec::new() };
     let age = Duration::try_from_secs_f64(workload.ready_seconds.map_or(0.0, f64::from)).unwrap_or_default();
-    let mut problems = Vec::from_iter(of_hung_workers(status, findings, age).or_else(|| of_lag(status, age)));
+    let mut problems = Vec::from_iter(of_hung_workers(status, findings, known, age).or_else(|| of_lag(status, age)));
     for problem in &mut problems {
         problem.backlog = workload.ready;
     }
@@ -146,11 +146,21 @@ fn of_lag(status: &TSubscriptionStatus, age: Duration) -> Option<TProblem> {
 }
 
 /// Slots with jobs that are still within their time are only busy.
-fn of_hung_workers(status: &TSubscriptionStatus, findings: &Findings, ready_age: Duration) -> Option<TProblem> {
+fn of_hung_workers(
+    status: &TSubscriptionStatus,
+    findings: &Findings,
+    known: &[TProblem],
+    ready_age: Duration,
+) -> Option<TProblem> {
+    let hung_tasks: Vec<_> =
+        known.iter().filter(|problem| Kind::of(problem) == Kind::TaskHung).filter_map(|problem| problem.topic.as_ref()).collect();
+    let takes_hung_task =
+        |worker: &TWorkerStatus| hung_tasks.iter().any(|task| worker.tasks.as_ref().is_none_or(|tasks| tasks.contains(task)));
+    let has_cancelled_jobs =
+        |worker: &TWorkerStatus| worker.name.as_ref().is_some_and(|name| findings.hung_workers.contains(name));
     let is_late = |ms: i64| Duration::from_millis(ms.unsigned_abs()) >= LATE;
-    let is_hung = |worker: &&TWorkerStatus| {
-        worker.full_ms.is_some_and(is_late) && worker.name.as_ref().is_some_and(|name| findings.hung_workers.contains(name))
-    };
+    let is_hung =
+        |worker: &&TWorkerStatus| worker.full_ms.is_some_and(is_late) && (has_cancelled_jobs(worker) || takes_hung_task(worker));
     let (hung, others): (Vec<_>, Vec<_>) = status.workers.iter().flatten().partition(is_hung);
     let whose = match others.as_slice() {
         _ if hung.is_empty() => return None,
@@ -159,7 +169,11 @@ fn of_hung_workers(status: &TSubscriptionStatus, findings: &Findings, ready_age:
         _ => return None,
     };
     let summary = format!("every worker{whose} is full and has finished nothing for over {}", duration::format(LATE));
-    let advice = "; jobs that were cancelled still hold the slots, so restart those workers";
+    let advice = if hung.iter().all(|worker| has_cancelled_jobs(worker)) {
+        "; jobs that were cancelled still hold the slots, so restart those workers"
+    } else {
+        "; `jobs` shows what holds the slots"
+    };
     Some(TProblem { detail: Some(advice.to_owned()), ..Kind::WorkersFull.problem(summary) })
 }
 

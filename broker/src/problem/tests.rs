@@ -204,6 +204,17 @@ fn workers_are_full_only_if_all_of_them_hang_and_jobs_are_ready() {
 }
 
 #[test]
+fn workers_are_also_full_if_a_task_hangs_in_their_slots() {
+    let mut trend = TaskTrend { overdue: 2, ..TaskTrend::default() };
+    trend.run_times.note(100, Duration::from_secs(1));
+    let tasks = [("mail", TaskFindings { trend, slots: 2, ..TaskFindings::default() })];
+    let found =
+        |topic| of_tasks(with_workers(3, vec![full_worker("busy", topic)]), &tasks).iter().map(Kind::of).collect::<Vec<_>>();
+    assert_eq!(found("mail"), [Kind::TaskHung, Kind::WorkersFull]);
+    assert_eq!(found("export"), [Kind::TaskHung, Kind::Lagging]);
+}
+
+#[test]
 fn offline_partitions_are_grouped_by_broker() {
     let all = [("a", "offline"), ("a", "offline"), ("b", "online"), ("", "offline"), ("a", "offline")];
     let partition = |(number, (owner, state)): (i16, (&str, &str))| TPartitionStatus {

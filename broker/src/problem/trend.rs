@@ -27,13 +27,13 @@ pub struct Outcomes {
     pub skipped: u64,
 }
 
-/// How long a task's successful jobs take. The brokers adopt it from each other, so it outlasts a rolling restart.
+/// How long a task's successful jobs take. The brokers adopt it from each other and from the history, so it outlasts restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunTimes {
     /// A lower bound.
-    runs: u64,
-    longest: Duration,
+    pub runs: u64,
+    pub longest: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

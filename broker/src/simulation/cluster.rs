@@ -209,10 +209,11 @@ impl Broker {
         Self::start(cluster, self.number, self.book).await
     }
 
-    /// Starts the surveys that log lasting problems, which most scenarios do without.
+    /// Starts the tasks that find and log lasting problems, which most scenarios do without.
     pub fn log_problems(&self) {
         let context = &self.services.context;
         context.scope.spawn_until_stop(problems::log_problems(Arc::clone(context)));
+        context.scope.spawn(problems::keep_run_times(Arc::clone(context)));
     }
 
     /// The text of a scrape. Its figures for memory and connections are not this broker's.

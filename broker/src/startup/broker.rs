@@ -199,6 +199,7 @@ async fn start_services(
     let api = Arc::clone(&services.api);
     services.context.scope.spawn_until_stop(async move { api.figures().record_history().await });
     services.context.scope.spawn_until_stop(problems::log_problems(Arc::clone(&services.context)));
+    services.context.scope.spawn(problems::keep_run_times(Arc::clone(&services.context)));
     services.reconciler.loaded(LISTEN_DELAY).await;
     for path in folder.unknown_queues(|name| services.context.registry.contains(name)) {
         tracing::warn!(

@@ -112,15 +112,43 @@ fn a_task_that_hangs_in_most_slots_raises_one_alert() {
     with_service(async |service| {
         service.enqueue(Task::Export, 30).await;
         service.run(1).await;
-        service.deploy(|_| (minutes(11), false));
+        service.deploy(|_| (minutes(19), false));
         service.enqueue(Task::Export, 12).await;
-        service.run(4).await;
+        service.run(12).await;
         service.restart_brokers().await;
         service.run(1).await;
         assert_status_has(service, "task export seems to hang in 12 of 16 slots").await;
         assert_eq!(service.figure("hqueue_task_running_jobs", Task::Export).await, 12);
         service.run(7).await;
-        service.prometheus.assert_one_alert("HQueueJobsNotRunning", 5..12);
+        service.prometheus.assert_one_alert("HQueueJobsNotRunning", 13..20);
+    });
+}
+
+#[test]
+fn jobs_that_hang_in_every_slot_are_noticed_after_all_brokers_have_crashed() {
+    with_service(async |service| {
+        service.enqueue(Task::Export, 30).await;
+        service.run(1).await;
+        service.crash_brokers().await;
+        service.deploy(|_| (minutes(20), false));
+        service.enqueue(Task::Export, 2 * SLOTS).await;
+        service.run(2).await;
+        assert_status_has(service, "task export seems to hang").await;
+        assert_status_has(service, "every worker is full").await;
+    });
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn jobs_that_take_minutes_instead_of_seconds_raise_no_alert() {
+    with_service(async |service| {
+        service.enqueue(Task::Export, 30).await;
+        service.run(1).await;
+        service.deploy(|_| (minutes(4), false));
+        service.enqueue(Task::Export, SLOTS).await;
+        service.run(8).await;
+        assert!(service.prometheus.problems().iter().any(|series| series.contains("task_hung")));
+        service.prometheus.assert_no_alert();
     });
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use hqueue_protocol::generated::{TMessage, TPublishRequest, TPushFailure, TTask};
 use hqueue_protocol::rpc;
 use parking_lot::Mutex;
@@ -91,6 +92,11 @@ impl Service {
             let (broker, ()) = tokio::join!(restart, self.prometheus.scrape_for(1, &self.brokers));
             self.brokers.push(broker);
         }
+    }
+
+    pub async fn crash_brokers(&mut self) {
+        self.brokers = join_all(self.brokers.drain(..).map(|broker| broker.crash(&self.cluster, Duration::from_secs(1)))).await;
+        self.brokers.iter().for_each(Broker::log_problems);
     }
 
     /// The sentences of the problems in the cluster's status.

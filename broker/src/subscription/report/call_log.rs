@@ -92,6 +92,11 @@ impl Calls {
         self.keeps_history.load(Relaxed)
     }
 
+    /// Returns `None` if the subscriber has no history.
+    pub(super) fn journal(&self) -> Option<&Journal> {
+        self.journal.as_deref().filter(|_| self.keeps_history())
+    }
+
     pub fn note(&self, partition: i16, what: What) {
         self.note_at(partition, what, Moment::now());
     }

@@ -7,10 +7,13 @@ use std::time::Duration;
 use hqueue_delivery::{Topic, TopicId, TopicRuns};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
+use hqueue_storage::store::StoreError;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::call::short;
+use super::call_log::Calls;
+use super::history::StoredRunTimes;
 use super::task_table::{TaskError, TaskRow, TaskTable};
 use crate::memory::{Budget, Tenant};
 use crate::problem::trend::TaskTrend;
@@ -136,6 +139,26 @@ impl TaskFigures {
         if let Some(mut table) = self.table() {
             table.learn(elsewhere);
         }
+    }
+
+    /// Reads the run times of new tasks from the history, and stores those that have changed. It does no I/O if there are neither.
+    pub async fn sync_run_times(&self, calls: &Calls, is_last_chance: bool) -> Result<(), StoreError> {
+        let Some(journal) = calls.journal() else { return Ok(()) };
+        let to_store = |table: &TaskTable| table.run_times_to_store(Instant::now(), is_last_chance);
+        if !self.table().is_some_and(|table| table.lacks_stored_run_times() || to_store(&table).is_some()) {
+            return Ok(());
+        }
+        let stored = StoredRunTimes::read(journal, calls.id()).await?;
+        let changed = self.table().and_then(|mut table| {
+            table.recall_run_times(&stored.tasks);
+            to_store(&table)
+        });
+        let Some(changed) = changed else { return Ok(()) };
+        stored.update(journal, changed.clone()).await?;
+        if let Some(mut table) = self.table() {
+            table.note_stored_run_times(&changed, Instant::now());
+        }
+        Ok(())
     }
 
     pub fn count_skipped(&self, topic: TopicId, jobs: u64) {

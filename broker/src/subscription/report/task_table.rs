@@ -23,6 +23,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 const RECENT_MINUTES: usize = 5;
 /// Longer than a deployment, and as long as the console's charts.
 const IDLE_MINUTES: u32 = 60;
+/// Run times that have changed only a little are stored this often, so that they do not expire with older messages.
+const RENEWAL: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskCounts {
@@ -48,6 +50,8 @@ pub struct TaskRow {
     pub counts: TaskCounts,
     pub last_error: Option<Arc<TaskError>>,
     pub(super) run_times: RunTimes,
+    /// What the history has of them, or `None` until that has been read.
+    stored_run_times: Option<RunTimes>,
     /// The sum of what the other brokers last reported.
     pub elsewhere: TaskTrend,
     /// The counts at the start of each recent minute, the latest first.
@@ -95,12 +99,13 @@ pub(super) struct TaskTable {
     rows: BTreeMap<TopicId, TaskRow>,
     rest: TaskRow,
     minute_ends: Instant,
+    renewal_due: Instant,
     memory: Reservation,
 }
 
 impl TaskTable {
     pub(super) fn new(memory: Reservation, now: Instant) -> Self {
-        Self { rows: BTreeMap::new(), rest: TaskRow::default(), minute_ends: now + MINUTE, memory }
+        Self { rows: BTreeMap::new(), rest: TaskRow::default(), minute_ends: now + MINUTE, renewal_due: now + RENEWAL, memory }
     }
 
     pub(super) fn advance(&mut self, now: Instant) {
@@ -169,6 +174,35 @@ impl TaskTable {
         }
     }
 
+    /// Whether a task's run times have yet to be read from the history.
+    pub(super) fn lacks_stored_run_times(&self) -> bool {
+        self.rows.values().any(|row| row.stored_run_times.is_none())
+    }
+
+    pub(super) fn recall_run_times(&mut self, stored: &BTreeMap<TopicId, RunTimes>) {
+        for (id, row) in self.rows.iter_mut().filter(|(_, row)| row.stored_run_times.is_none()) {
+            let times = stored.get(id).copied().unwrap_or_default();
+            row.run_times.include(times);
+            row.stored_run_times = Some(times);
+        }
+    }
+
+    /// The run times of all tasks, if they should be stored now. A longer limit cannot wait, because the stored one would raise false alarms.
+    pub(super) fn run_times_to_store(&self, now: Instant, is_last_chance: bool) -> Option<BTreeMap<TopicId, RunTimes>> {
+        let known = self.rows.iter().filter_map(|(id, row)| Some((*id, row.run_times, row.stored_run_times?)));
+        let is_due = known.clone().any(|(_, times, stored)| {
+            times.overdue_after() > stored.overdue_after() || (times != stored && (is_last_chance || now >= self.renewal_due))
+        });
+        is_due.then(|| known.filter(|(_, times, _)| times.runs > 0).map(|(id, times, _)| (id, times)).collect())
+    }
+
+    pub(super) fn note_stored_run_times(&mut self, stored: &BTreeMap<TopicId, RunTimes>, now: Instant) {
+        self.renewal_due = now + RENEWAL;
+        for (id, times) in stored {
+            self.rows.entry(*id).and_modify(|row| row.stored_run_times = Some(*times));
+        }
+    }
+
     pub(super) fn rows(&self) -> Vec<TaskRow> {
         let rest = Some(&self.rest).filter(|rest| rest.counts != TaskCounts::default());
         self.rows.values().chain(rest).cloned().collect()
@@ -201,6 +235,28 @@ mod tests {
         assert_eq!(table.rows()[0].counts.failed, 1);
         table.advance(start + MINUTE * 160);
         assert_eq!((table.rows().len(), budget.used()), (0, 0));
+    }
+
+    #[test]
+    fn run_times_are_stored_when_their_limit_rises_and_otherwise_rarely() {
+        let budget = Budget::new(4 * cost::TASK_ROW, Share::All);
+        let start = Instant::now();
+        let mut table = TaskTable::new(budget.count(Tenant::BROKER, 0), start);
+        declare(&mut table, &["a"]);
+        let task = TopicId::of(b"a");
+        let earlier = RunTimes { runs: 9, longest: MINUTE };
+        table.row(task).run_times.note(5, Duration::from_secs(1));
+        assert_eq!(table.run_times_to_store(start, true), None);
+        table.recall_run_times(&[(task, earlier)].into());
+        assert_eq!(table.row(task).run_times, earlier);
+
+        table.row(task).run_times.note(1, MINUTE);
+        assert_eq!(table.run_times_to_store(start, false), None);
+        assert!(table.run_times_to_store(start, true).is_some() && table.run_times_to_store(start + RENEWAL, false).is_some());
+        table.row(task).run_times.note(1, 2 * MINUTE);
+        let stored = table.run_times_to_store(start, false).unwrap();
+        table.note_stored_run_times(&stored, start);
+        assert_eq!(table.run_times_to_store(start + RENEWAL, true), None);
     }
 
     #[test]

@@ -7,11 +7,13 @@ mod log;
 mod nearly_full;
 mod no_subscriber;
 pub mod queue;
+mod run_times;
 pub(super) mod trends;
 
 use hqueue_protocol::generated::TProblem;
 
 pub use self::log::log_problems;
+pub use self::run_times::keep_run_times;
 use super::members::members;
 use crate::api::context::Context;
 use crate::peer::Access;

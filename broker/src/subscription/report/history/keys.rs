@@ -6,6 +6,7 @@
 //! 'T'   8 subscriber                      Filters that were replaced
 //! 'D'   8 subscriber   8 inverted period  The calls that delivered messages, newest first
 //! 'F'   8 subscriber   8 inverted period  The other calls
+//! 'U'   8 subscriber   8 inverted number  How long its tasks usually take, newest first
 //! ```
 //!
 //! `delayed/history.rs` has the rows that begin with 'P' and 'X'.
@@ -63,6 +64,8 @@ pub(super) enum Place {
         are_delivered: bool,
         period: u64,
     },
+    /// Each such row replaces those with lower numbers.
+    RunTimes(u64),
 }
 
 impl Place {
@@ -77,6 +80,7 @@ impl Place {
             Self::Filters => (b'T', subscriber.0, None),
             Self::Calls { are_delivered: true, period } => (b'D', subscriber.0, Some(!period)),
             Self::Calls { are_delivered: false, period } => (b'F', subscriber.0, Some(!period)),
+            Self::RunTimes(number) => (b'U', subscriber.0, Some(!number)),
         };
         let mut key = Vec::with_capacity(MAX_KEY_BYTES);
         key.put_u8(kind);
@@ -116,6 +120,11 @@ pub(super) const fn cell_of(id: MessageId) -> (Place, MessageId) {
 /// When the period of a row of calls begins.
 pub(super) fn period_start_ms(key: &[u8]) -> Option<i64> {
     i64::try_from(!number_before_end(key)?).ok()?.checked_mul(PERIOD_MS)
+}
+
+/// The number of a row of run times.
+pub(super) fn run_times_number(key: &[u8]) -> Option<u64> {
+    Some(!number_before_end(key)?)
 }
 
 fn number_before_end(key: &[u8]) -> Option<u64> {

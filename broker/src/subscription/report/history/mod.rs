@@ -14,6 +14,7 @@
 //! | `lookup` | Finds the entries of one message |
 //! | `listing` | Lists a subscriber's calls, newest first |
 //! | `journal` | Holds new entries until they are stored, and writes them |
+//! | `run_times` | Keeps how long each task usually takes across restarts |
 //! | `thinning` | Bounds the entries of a message that keeps failing |
 //! | `rows` | Divides entries into rows |
 //! | `keys`, `codec` | The stored format |
@@ -24,6 +25,7 @@ mod keys;
 mod listing;
 mod lookup;
 mod rows;
+mod run_times;
 mod scan;
 #[cfg(test)]
 mod tests;
@@ -34,4 +36,5 @@ pub use keys::SubscriberId;
 pub(super) use listing::list_calls;
 pub use lookup::StoredPast;
 pub(super) use rows::Noted;
+pub(super) use run_times::StoredRunTimes;
 pub(super) use thinning::Thinning;
