@@ -166,3 +166,62 @@ tests:
           - {labels: '{alertname="HQueueJobsNotRunning"}', value: 1}
           - {labels: '{alertname="HQueueTaskFailing"}', value: 1}
           - {labels: '{alertname="HQueueSubscriptionStuck"}', value: 1}
+  # Two clusters have the same queue. A task fails on both brokers of staging, and production is behind and has dead letters.
+  - interval: 1m
+    input_series:
+      - series: hqueue_problem{instance="a",pod="mq-0",namespace="staging",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
+        values: 1x20
+      - series: hqueue_problem{instance="b",pod="mq-1",namespace="staging",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
+        values: 1x20
+      - series: hqueue_problem{instance="a",pod="mq-0",namespace="staging",kind="behind",severity="notice",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_subscriber_notifies{instance="a",pod="mq-0",namespace="staging",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_problem{instance="c",pod="mq-0",namespace="shop",team="pay",kind="behind",severity="notice",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_problem{instance="c",pod="mq-0",namespace="shop",team="pay",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+        values: 1x20
+    promql_expr_test:
+      - expr: sum without (alertstate, severity, queue, subscriber) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HQueueTaskFailing", namespace="staging", topic="mail"}', value: 1}
+          - {labels: '{alertname="HQueueSubscriberLagging", namespace="shop", team="pay"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesDeadLettered", namespace="shop", team="pay"}', value: 1}
+  # Long jobs fill every slot. The exports end after four minutes, and the imports hang.
+  - interval: 1m
+    input_series:
+      - series: hqueue_problem{instance="b",kind="task_hung",severity="warning",queue="healthy",subscriber="tasks",topic="export"}
+        values: _ 1x3 stale
+      - series: hqueue_problem{instance="b",kind="workers_full",severity="warning",queue="healthy",subscriber="tasks"}
+        values: _ 1x3 stale
+      - series: hqueue_problem{instance="b",kind="task_hung",severity="warning",queue="q",subscriber="tasks",topic="import"}
+        values: _ 1x20
+      - series: hqueue_problem{instance="b",kind="workers_full",severity="warning",queue="q",subscriber="tasks"}
+        values: _ 1x20
+    promql_expr_test:
+      - expr: count by (alertname, queue, kind) (last_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HQueueJobsNotRunning", queue="q", kind="task_hung"}', value: 1}
+  # A dead letter is left alone, and another comes after 30 minutes. The broker restarts just before a third, so its counter stays at 2.
+  - interval: 1m
+    input_series:
+      - series: hqueue_problem{instance="b",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+        values: _x5 1x70
+      - series: hqueue_dead_lettered_messages_total{instance="b",queue="q",subscriber="s"}
+        values: 0x4 1x24 2x45
+      - series: hqueue_dead_letters{instance="b",queue="q",subscriber="s"}
+        values: _x5 1x24 2x29 3x15
+    promql_expr_test:
+      - expr: count by (letters) (last_over_time(ALERTS{alertstate="firing"}[29m]))
+        eval_time: 29m
+        exp_samples: &old
+          - {labels: '{}', value: 1}
+      - expr: count by (letters) (ALERTS{alertstate="firing"})
+        eval_time: 32m
+        exp_samples: &old-and-new
+          - {labels: '{}', value: 1}
+          - {labels: '{letters="new"}', value: 1}
+      - {expr: 'count by (letters) (ALERTS{alertstate="firing"})', eval_time: 50m, exp_samples: *old}
+      - {expr: 'count by (letters) (ALERTS{alertstate="firing"})', eval_time: 62m, exp_samples: *old-and-new}

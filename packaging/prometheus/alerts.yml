@@ -106,13 +106,24 @@ groups:
         annotations:
           summary: Broker {{ $labels.instance }} keeps receiving invalid credentials
   # The brokers decide what is a problem, and these rules present that.
-  # - They drop `instance` and keep firing for a while, so that an alert lasts while partitions move and brokers restart.
+  # - They keep firing for a while, so that an alert lasts while partitions move and brokers restart.
   # - A cause comes before its effects, whose rules look it up in ALERTS and stay quiet.
+  # - They name the labels that they drop or ignore. All others, such as `namespace`, stay on the alert and keep clusters apart.
   - name: hqueue-problems
     interval: 15s
     rules:
+      # The problems of each cluster, and two more kinds of facts about its subscribers.
+      # If your brokers differ in another label, add it to this list, or each broker raises its own alert.
+      - record: hqueue:condition
+        expr: >-
+          max without (instance, broker, host, hostname, node, zone, pod, pod_name, pod_ip, kubernetes_node, kubernetes_pod_name,
+            pod_template_hash, controller_revision_hash, statefulset_kubernetes_io_pod_name, apps_kubernetes_io_pod_index) (
+            hqueue_problem
+            or label_replace(hqueue_subscriber_notifies, "kind", "notifies", "", "")
+            or label_replace(increase(hqueue_dead_lettered_messages_total[10m]) > 0 or delta(hqueue_dead_letters[10m]) > 0,
+              "kind", "new_letters", "", ""))
       - alert: HQueueTaskFailing
-        expr: max by (job, queue, subscriber, topic) (hqueue_problem{kind="task_failing", severity!="notice"})
+        expr: max without (kind, severity) (hqueue:condition{kind="task_failing", severity!="notice"})
         for: 90s
         keep_firing_for: 3m
         labels: {severity: warning}
@@ -120,18 +131,26 @@ groups:
           summary: Task {{ $labels.topic }} of queue {{ $labels.queue }} keeps failing
       - alert: HQueueJobsNotRunning
         expr: >-
-          max by (job, kind, queue, subscriber, topic) (
-            hqueue_problem{kind=~"no_subscriber|task_unknown|task_hung|workers_full"} or hqueue_problem{kind="waiting", subscriber="tasks"})
+          max without (severity) (
+            hqueue:condition{kind=~"no_subscriber|task_unknown"} or hqueue:condition{kind="waiting", subscriber="tasks"}
+            or (hqueue:condition{kind="workers_full"} unless ignoring (kind, topic) hqueue:condition{kind="task_hung"}))
         for: 2m
         keep_firing_for: 3m
         labels: {severity: warning}
-        annotations:
+        annotations: &jobs-not-running
           summary: Jobs of queue {{ $labels.queue }}{{ with $labels.topic }} for task {{ . }}{{ end }} do not run ({{ $labels.kind }})
+      # This is a guess from earlier run times, so jobs that only have more to do get time to finish.
+      - alert: HQueueJobsNotRunning
+        expr: max without (severity) (hqueue:condition{kind="task_hung"})
+        for: 10m
+        keep_firing_for: 3m
+        labels: {severity: warning, kind: task_hung}
+        annotations: *jobs-not-running
       # `failing` means that nothing succeeds any more, so this also follows the warning about a task.
       - alert: HQueueSubscriptionStuck
         expr: >-
-          max by (job, queue, subscriber, state) (label_replace(
-            hqueue_problem{kind=~"broken|blocked|failing", severity!="notice"}, "state", "$1", "kind", "(.*)"))
+          max without (kind, severity, topic) (label_replace(
+            hqueue:condition{kind=~"broken|blocked|failing", severity!="notice"}, "state", "$1", "kind", "(.*)"))
         for: 2m
         keep_firing_for: 3m
         labels: {severity: critical}
@@ -139,11 +158,13 @@ groups:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is {{ $labels.state }}
       - alert: HQueueMessagesHeldBack
         expr: >-
-          max by (job, cause, queue, subscriber, topic) (label_replace(
-            ((hqueue_problem{kind=~"waiting|retrying", severity!="notice"}
-                or on (queue, subscriber) hqueue_problem{kind="keys_failing", severity!="notice"})
-              unless on (queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck)"})
-            or (hqueue_problem{kind=~"paused|task_paused|disabled"} unless on (queue, subscriber) hqueue_subscriber_notifies),
+          max without (kind, severity) (label_replace(
+            ((hqueue:condition{kind=~"waiting|retrying", severity!="notice"}
+                or ignoring (kind, severity, topic) hqueue:condition{kind="keys_failing", severity!="notice"})
+              unless ignoring (alertname, alertstate, kind, severity, state, topic)
+                ALERTS{alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck)"})
+            or (hqueue:condition{kind=~"paused|task_paused|disabled"}
+              unless ignoring (kind, severity, topic) hqueue:condition{kind="notifies"}),
             "cause", "$1", "kind", "(.*)"))
           or hqueue_held_back{cause=~"held|memory"}
         for: 15m
@@ -156,10 +177,10 @@ groups:
             {{- with $labels.subscriber }} for subscriber {{ . }}{{ end }}{{ with $labels.topic }}, topic {{ . }}{{ end }}
       - alert: HQueueSubscriberLagging
         expr: >-
-          max by (job, queue, subscriber) (hqueue_problem{kind="behind"})
-          unless on (queue, subscriber) hqueue_subscriber_notifies
-          unless on (queue, subscriber) ALERTS{alertstate="firing", cause!="task_paused",
-            alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck|MessagesHeldBack)"}
+          max without (kind, severity, topic) (hqueue:condition{kind="behind"})
+          unless ignoring (kind) hqueue:condition{kind="notifies"}
+          unless ignoring (alertname, alertstate, cause, kind, severity, state, topic)
+            ALERTS{alertstate="firing", cause!="task_paused", alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck|MessagesHeldBack)"}
         for: 5m
         keep_firing_for: 3m
         labels: {severity: warning}
@@ -168,46 +189,61 @@ groups:
       # One burst of skipped jobs, as after an outage, is a problem for at most 5 minutes. `task_expired` outlasts its cause by an hour.
       - alert: HQueueJobsExpiring
         expr: >-
-          max by (job, queue, subscriber) (
-            (hqueue_problem{kind="task_skipping"} unless on (queue, subscriber, topic) ALERTS{alertname="HQueueTaskFailing"})
-            or (hqueue_problem{kind="task_expired"}
-              unless on (queue, subscriber) last_over_time(ALERTS{alertname="HQueueTaskFailing", alertstate="firing"}[1h])))
-          unless on (queue, subscriber) ALERTS{alertname="HQueueJobsNotRunning"}
+          max without (kind, severity, topic) (
+            (hqueue:condition{kind="task_skipping"}
+              unless ignoring (alertname, alertstate, kind, severity) ALERTS{alertname="HQueueTaskFailing"})
+            or (hqueue:condition{kind="task_expired"}
+              unless ignoring (alertname, alertstate, kind, severity, topic)
+                last_over_time(ALERTS{alertname="HQueueTaskFailing", alertstate="firing"}[1h])))
+          unless ignoring (alertname, alertstate, kind, severity, topic) ALERTS{alertname="HQueueJobsNotRunning"}
         for: 6m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Jobs of queue {{ $labels.queue }} are skipped, because they are past their task's expiry
       - alert: HQueueEndpointsFailing
-        expr: max by (job) (hqueue_problem{kind="endpoints_failing"})
+        expr: max without (kind, severity, queue, subscriber, topic) (hqueue:condition{kind="endpoints_failing"})
         for: 2m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Over a fifth of the subscribers with --notify are failing
       - alert: HQueueMessagesExpiredUnread
-        expr: max by (job, queue, subscriber) (hqueue_problem{kind="expired", severity!="notice"})
+        expr: max without (kind, severity, topic) (hqueue:condition{kind="expired", severity!="notice"})
         keep_firing_for: 3m
         labels: {severity: critical}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} lost messages to expiry
       - alert: HQueueMessagesDeadLettered
         expr: >-
-          max by (job, queue, subscriber) (hqueue_problem{kind="dead_letters", severity!="notice"})
-          unless on (queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}
+          max without (kind, severity, topic) (hqueue:condition{kind="dead_letters", severity!="notice"})
+          unless ignoring (alertname, alertstate, severity, state, topic) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}
         for: 1m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters
+      # The alert above lasts as long as any letter, so it cannot tell of those that come after it has fired.
+      - alert: HQueueMessagesDeadLettered
+        expr: >-
+          max without (kind) (hqueue:condition{kind="new_letters"})
+          and ignoring (kind, severity, topic) hqueue:condition{kind="dead_letters", severity!="notice"}
+          and ignoring (alertname, alertstate, severity)
+            ALERTS{alertname="HQueueMessagesDeadLettered", alertstate="firing", letters=""} offset 10m
+          unless ignoring (alertname, alertstate, severity, state, topic) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}
+        for: 1m
+        keep_firing_for: 3m
+        labels: {severity: warning, letters: new}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has new dead letters
       - alert: HQueueDeadLettersExpiring
-        expr: max by (job, queue, subscriber) (hqueue_problem{kind="letters_expiring"})
+        expr: max without (kind, severity, topic) (hqueue:condition{kind="letters_expiring"})
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters that expire within an hour
       - alert: HQueueQueueNearlyFull
-        expr: max by (job, queue) (hqueue_problem{kind="nearly_full"})
+        expr: max without (kind, severity, subscriber, topic) (hqueue:condition{kind="nearly_full"})
         for: 1m
         keep_firing_for: 3m
         labels: {severity: warning}
