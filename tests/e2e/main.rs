@@ -63,6 +63,7 @@ mod many_queues;
 mod memory_limit;
 mod metrics;
 mod monitoring;
+mod named_redrives;
 mod names_and_values;
 mod notify;
 mod operator_settings;

@@ -116,6 +116,8 @@ pub struct Hold {
     epoch: Option<(Epoch, EpochState)>,
     /// Jobs without a call, whose workers have yet to report.
     awaited: BTreeSet<Job>,
+    /// The jobs that were running at the takeover although the checkpoint had passed them, as in a redrive. A replay clears them.
+    passed_jobs: Vec<Job>,
     /// By worker: the messages of its larger pushes, while calls stand in for it. Only the first message of each key has such a call.
     held: BTreeMap<u64, Vec<Job>>,
     carried: Carried,
@@ -140,12 +142,14 @@ pub struct Hold {
 impl Hold {
     /// `last` is the newest id of the log, if there are messages after the checkpoint.
     pub(crate) fn new(progress: &Progress, checkpoint: MessageId, last: Option<MessageId>, mut random: fastrand::Rng) -> Self {
+        let listed = listing::read(progress);
         let mut hold = Self {
             wait: Wait::None,
             collecting: Collecting::Nothing,
             has_workers: progress.has_workers,
             epoch: progress.has_workers.then(|| (Epoch::random(&mut random), EpochState::New)),
             awaited: BTreeSet::new(),
+            passed_jobs: listed.iter().filter(|job| job.message.is_some_and(|id| id <= checkpoint)).copied().collect(),
             held: BTreeMap::new(),
             carried: Carried::new(),
             lineages: Lineages::new(progress.lineages.clone()),
@@ -170,7 +174,7 @@ impl Hold {
         let Some(last) = last.filter(|_| progress.has_workers) else { return hold };
         hold.wait = Wait::Due;
         hold.started_to = ordinal(last);
-        hold.awaited = listing::read(progress);
+        hold.awaited = listed;
         if let Some(stored) = progress.epoch {
             let last = stored.last.map_or(last, |earlier| earlier.min(last));
             hold.epoch = Some((Epoch::from_bits(stored.token), EpochState::Inherited(last)));
@@ -330,6 +334,12 @@ impl Hold {
         self.awaited.range(job..=Job { worker: u64::MAX, ..job }).next().is_some()
     }
 
+    /// Whether this worker had this message when the partition was taken over or its job was released.
+    pub fn lists_for(&self, worker: u64, id: MessageId) -> bool {
+        let jobs = [true, false].map(|is_running| Job { message: Some(id), is_running, worker });
+        jobs.iter().any(|job| self.awaited.contains(job) || self.passed_jobs.binary_search(job).is_ok())
+    }
+
     /// Whether a job has missed the grace period, so that an earlier message of its key may have run again after it.
     pub(super) fn is_too_late(&self) -> bool {
         self.is_repeating && !self.is_waiting()
@@ -345,6 +355,7 @@ impl Hold {
     /// The messages between these two are going to be delivered again, whatever their results were.
     pub(crate) fn reposition(&mut self, after: MessageId, read_to: Ordinal) {
         self.lineages.end_at(after);
+        self.passed_jobs.clear();
         if self.former.is_some() {
             self.former = Some(0);
             self.revision += 1;

@@ -72,7 +72,7 @@ fn is_earlier_run(job: &NamedJob, flight: &Flight<'_>) -> bool {
         // Neither the epoch nor the time of its push is known.
         return is_counted || flight.source.is_outdated(job);
     }
-    let has_other_epoch = job.epoch.is_some() && job.epoch != batch.epoch;
+    let has_other_epoch = (job.epoch.is_some() || job.was_over) && job.epoch != batch.epoch;
     // If it was a success, a worker that says `was_over` also has it among its results.
     let may_be_uncounted = job.was_over && job.epoch.is_some() && has_uncounted_failures(batch);
     // A deferral changes neither the attempt nor the epoch.

@@ -71,7 +71,7 @@ pub trait Source: Debug + Send + Sync {
     /// Whether the messages of a run that has ended have to run again, as after a replay.
     fn is_outdated(&self, job: &NamedJob) -> bool;
 
-    /// Whether this run has ended, and the checkpoint has passed its messages. It can at most remove a dead letter.
+    /// Whether this run has ended, and the checkpoint has passed its messages without listing it, as it would a running redrive.
     fn has_passed(&self, job: &NamedJob) -> bool;
 
     /// Whether nothing but the call of another message can be in the way of this job's adoption.

@@ -79,6 +79,8 @@ pub struct NamedJob {
     pub age: Duration,
     /// As in its push, or 0 if that is not known.
     pub attempt: u32,
+    /// The [id](super::Worker::id) of the worker that has named it.
+    pub worker: u64,
     /// As in its push. Redelivered messages have none, and SDKs up to 0.1.5 do not say.
     pub epoch: Option<Epoch>,
     /// The worker has said that the run was over when it named it. The result may still be on its way.
@@ -100,6 +102,7 @@ impl NamedJob {
             named_at: Instant::now(),
             age: Duration::ZERO,
             attempt: 0,
+            worker: 0,
             epoch: None,
             was_over: false,
             ended_at: None,

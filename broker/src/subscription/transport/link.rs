@@ -413,7 +413,8 @@ impl Link {
                 self.detached.notify_one();
             }
             Announcement::Running(job) if is_worker && job.is_valid() => {
-                self.state.lock().results.name(job);
+                let worker = self.worker().map_or(0, |worker| worker.id);
+                self.state.lock().results.name(NamedJob { worker, ..job });
                 self.state.lock().turnover.note();
                 self.has_news.notify_one();
             }

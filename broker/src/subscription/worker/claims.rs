@@ -40,8 +40,22 @@ pub(super) async fn claim_job<T>(
     start: impl FnOnce(&mut WorkerState, Request) -> T,
 ) -> Result<T, Unadopted> {
     let _one_at_a_time = worker.context().adopting.lock().await;
+    check_date(&worker.lock(), job)?;
     let claim = Claim::Running { ids: &job.ids, attempt: job.attempt, epoch: job.epoch, has_ended: job.has_ended() };
     Claimant::open(worker, claim).run(start).await?.ok_or(Unadopted::Never)
+}
+
+/// Refuses a run that has ended and has no epoch, if it may be older than a replay. A worker still names a redrive long after its
+/// success, which must neither pass for the replay nor remove the dead letter of a later failure.
+fn check_date(state: &WorkerState, job: &NamedJob) -> Result<(), Unadopted> {
+    let Some(&last) = job.ids.last().filter(|_| job.has_ended() && job.epoch.is_none()) else { return Ok(()) };
+    // An SDK that says `was_over` leaves out the epoch only for a redelivery, which is no result for an unfinished message.
+    let may_be_unfinished = job.was_over && last > state.delivery.report().checkpoint.id;
+    if state.delivery.hold().lists_for(job.worker, last) || !(may_be_unfinished || state.may_be_replayed(last)) {
+        return Ok(());
+    }
+    // The job's own call on a broken stream takes it over.
+    Err(if state.calls.values().any(|call| call.carries(last)) { Unadopted::NotYet } else { Unadopted::Never })
 }
 
 /// Applies results, and returns how many messages they have consumed. After an error, repeating this counts nothing twice.

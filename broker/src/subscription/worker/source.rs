@@ -113,7 +113,9 @@ impl Source for SubscriptionWorker {
     }
 
     fn has_passed(&self, job: &NamedJob) -> bool {
-        job.has_ended() && job.ids.last().is_some_and(|last| *last <= self.lock().delivery.report().checkpoint.id)
+        let Some(&last) = job.ids.last().filter(|_| job.has_ended()) else { return false };
+        let state = self.lock();
+        last <= state.delivery.report().checkpoint.id && !state.delivery.hold().lists_for(job.worker, last)
     }
 
     fn is_behind_another(&self, job: &NamedJob) -> bool {
