@@ -1,5 +1,6 @@
 //! Publications and grants that a new table breaks, and the remedies in `docs/postgres.md`.
 
+use hqueue_protocol::generated::THQueueAdminServiceSyncClient;
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::{Broker, PATIENCE, wait};
 
