@@ -10,7 +10,7 @@ from pathlib import Path
 import reports
 from reports import Outcome
 
-SUITES = ("python", "celery", "go", "typescript", "java", "rust", "conformance")
+SUITES = ("api", "python", "celery", "go", "typescript", "java", "rust", "conformance")
 # Every runner exits with this status when tests have failed. Any other failure means that it did not finish.
 TESTS_FAILED = 1
 
@@ -21,6 +21,8 @@ def read_differences(file: Path, suite: str) -> dict[str, str]:
     for name, table in tables.items():
         if name not in SUITES:
             sys.exit(f"{file}: unknown suite {name}")
+        if name == "api":
+            sys.exit(f"{file}: a break of the API cannot be listed")
         for test, reason in table.items():
             if not isinstance(reason, str) or not reason.strip():
                 sys.exit(f"{file}: {test} needs a reason")
