@@ -57,6 +57,7 @@ def test_a_wheel_built_from_a_git_url_works_and_is_typed(broker, tmp_path):
     pip, python = [sys.executable, "-m", "pip", "--disable-pip-version-check"], tmp_path / "venv/bin/python"
     run(*pip, "wheel", "--no-deps", f"git+file://{tmp_path}/repository#subdirectory=sdk/python")
     run(*pip, "--python", python, "install", "--no-compile", *tmp_path.glob("hqueue_sdk-*-py3-none-any.whl"))
+    assert list(tmp_path.glob("venv/lib/*/site-packages/_hqueue_celery_plugin.py"))
     (tmp_path / "user.py").write_text(USER.replace("URL", broker.url))
     assert run(python, "user.py").startswith(f"0 {tmp_path}/venv/")
     assert run(sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "user.py").startswith("Success")

@@ -5,4 +5,4 @@ from ._loader import Loader
 
 __all__ = ["Loader"]
 
-_install.install()
+_install.register_transport()

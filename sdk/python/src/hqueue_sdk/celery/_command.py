@@ -1,4 +1,6 @@
-"""`celery hqueue`. Celery imports the commands of all plugins when it starts, which registers the transport for its other commands too."""
+"""`celery hqueue`."""
+
+from typing import Any
 
 import click
 from celery.exceptions import ImproperlyConfigured
@@ -10,8 +12,8 @@ from .._runtime import block_on
 from ._install import SCHEME
 
 
-def _check(**_: object) -> None:
-    with click.get_current_context().obj.app.connection_for_write() as connection:
+def check_connection(app: Any) -> None:
+    with app.connection_for_write() as connection:
         if connection.transport.driver_type != SCHEME:
             raise click.ClickException(f"the broker URL is {connection.as_uri()}, which does not start with {SCHEME}://")
         try:
@@ -21,6 +23,3 @@ def _check(**_: object) -> None:
         except (Error, ImproperlyConfigured, OperationalError, ValueError) as error:
             raise click.ClickException(str(error)) from error
         click.echo(f"connected to {connection.as_uri()}")
-
-
-hqueue = click.Command("hqueue", callback=_check, help="Check that the application can connect to HQueue.")

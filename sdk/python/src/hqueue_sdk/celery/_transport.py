@@ -13,7 +13,10 @@ from ._channel import Channel
 from ._errors import Unavailable, translated
 from ._follower import Mailbox
 from ._inbox import Inbox
-from ._install import SCHEME
+from ._install import SCHEME, register_step
+
+# kombu imports this module only for a connection to HQueue.
+register_step()
 
 
 class Transport(virtual.Transport):  # type: ignore[misc]
