@@ -2,6 +2,7 @@
 
 from .. import _test_broker
 from .._blocking import Client
+from .._brokers import Brokers
 from ._recording import Recorder
 from ._request import SetHeaders
 from ._sender import Sender
@@ -12,7 +13,7 @@ class Outlet:
         self.recorder: Recorder | None = None
         self.set_headers = set_headers
         self._sender = sender
-        self._addresses = [] if client is None else client._brokers.addresses
+        self._client = client
         # A client that is created during a test is that test's own choice.
         if client is not None and _test_broker.stand_ins is not None:
             _test_broker.stand_ins[self] = sender
@@ -24,6 +25,13 @@ class Outlet:
     @property
     def sender(self) -> Sender:
         stand_ins: dict[Outlet, Sender] | None = _test_broker.stand_ins
-        if stand_ins is None or not _test_broker.addresses.isdisjoint(self._addresses):
+        if stand_ins is None or self._has_test_client():
             return self._sender
         return stand_ins.get(self) or stand_ins.setdefault(self, self._sender.without_client())
+
+    def _has_test_client(self) -> bool:
+        """Returns whether the tests have provided the client: it is a mock or a fake without brokers, or it names a test's broker."""
+        if self._client is None:
+            return False
+        brokers = getattr(self._client, "_brokers", None)
+        return not isinstance(brokers, Brokers) or not _test_broker.addresses.isdisjoint(brokers.addresses)
