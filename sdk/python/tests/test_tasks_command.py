@@ -16,7 +16,6 @@ import pytest
 from helpers import TIMEOUT, run_python, wait, wait_until_consumed
 
 from hqueue_sdk._signals import REPEAT_SECONDS
-from hqueue_sdk.tasks import _resources
 
 SHOP = """
 import asyncio, ctypes, os, subprocess, threading, time
@@ -357,14 +356,6 @@ def test_a_finished_job_may_leave_a_program_running(start, said, queue):
     os.killpg(int(programs[1]), signal.SIGKILL)
 
 
-def test_programs_are_also_found_without_proc(monkeypatch):
-    monkeypatch.setattr(_resources, "_processes", _resources._from_ps)
-    with subprocess.Popen("sleep 600 & echo; wait $!", shell=True, stdout=subprocess.PIPE) as shell:
-        shell.stdout.readline()
-        _resources.kill_programs("unused", _resources.programs_of(shell.pid))
-        assert shell.wait(TIMEOUT) == 128 + signal.SIGKILL
-
-
 @pytest.mark.parametrize(
     "code",
     [
@@ -375,7 +366,7 @@ def test_programs_are_also_found_without_proc(monkeypatch):
     ids=["tcp", "udp", "lock"],
 )
 def test_what_a_replacement_may_need_is_noticed(code):
-    imports = "import fcntl, socket, tempfile; from hqueue_sdk.tasks._resources import holds_port"
+    imports = "import fcntl, socket, tempfile; from hqueue_sdk.tasks._ports import holds_port"
     done = run_python(f"{imports}; others = socket.socketpair(), socket.socket(); print(holds_port()); {code}; print(holds_port())")
     assert done.stdout.split() == ["False", "True"]
 

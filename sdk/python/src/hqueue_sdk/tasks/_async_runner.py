@@ -17,6 +17,10 @@ _DEFAULT_THREADS = 32
 """The most threads that asyncio's default executor has on any machine."""
 
 
+class HandedBack(Busy):
+    """A job has left its coroutine behind on a blocked loop."""
+
+
 class AsyncRunner:
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -38,7 +42,7 @@ class AsyncRunner:
         while not outcome.done():
             if blocked_checks >= _BLOCKED_CHECKS and not current_job().is_abandoned:
                 handed_back.set()
-                raise Busy("a hung job is blocking the event loop", retry_after=1)
+                raise HandedBack("a hung job is blocking the event loop", retry_after=1)
             with contextlib.suppress(concurrent.futures.TimeoutError):
                 outcome.result(_CHECK_SECONDS)
                 break

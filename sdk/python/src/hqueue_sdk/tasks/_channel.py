@@ -5,7 +5,7 @@ import enum
 import os
 from collections.abc import Iterator
 
-from ._resources import MARK_VARIABLE
+from ._programs import MARK_VARIABLE
 
 VARIABLE = "HQUEUE_WORKER_CHANNEL"
 CANNOT_RUN = 78
@@ -42,6 +42,8 @@ class Note(enum.Enum):
     """It is attached and takes jobs."""
     HANDLES = "handles"
     """The text lists the signals that the supervisor should pass on."""
+    ORIGINS = "origins"
+    """The text is for `Origins.update`."""
     LEAVES = "leaves"
     """It is exiting with unfinished jobs. The text lists the processes that it has started."""
 

@@ -13,9 +13,10 @@ from collections.abc import Callable, Sequence
 from .. import _runtime
 from .._message import Message
 from .._push import Push
-from . import _resources
+from . import _ports, _programs
 from ._alarm import Alarm
 from ._channel import Channel, LegacyChannel, Note, Order, Report
+from ._job_programs import JobPrograms
 from ._worker import Subscription, Worker
 
 _CHECK_SECONDS = 1
@@ -25,13 +26,14 @@ _PAUSED_CHECK_SECONDS = 0.05
 
 
 class Child:
-    """Only the I/O thread uses the channel and changes the state."""
+    """Only the I/O thread reads the channel and changes the state."""
 
     def __init__(self, channel: Channel, worker: Worker, max_jobs: int | None) -> None:
         self._channel = channel
         self._worker = worker
         self._max_jobs = max_jobs
-        self._mark = os.environ.get(_resources.MARK_VARIABLE, "")
+        self._mark = os.environ.get(_programs.MARK_VARIABLE, "")
+        self._job_programs = JobPrograms(channel)
         self._alarm = Alarm()
         self._finished = itertools.count(1)
         self._unattached = 0
@@ -64,7 +66,7 @@ class Child:
         if not self._is_ready:
             _runtime.block_on(self._report_ready())
         try:
-            listener(message)
+            self._job_programs.run(listener, message)
         finally:
             if next(self._finished) == self._max_jobs:
                 # Waiting keeps this thread from starting the next job of its batch.
@@ -76,9 +78,10 @@ class Child:
 
     async def _end(self) -> None:
         self._alarm.limit_exit()
+        self._job_programs.close()
         if self._worker.slots.has_jobs():
             # The supervisor kills them after the exit. Doing it here would wake the jobs that are waiting for them.
-            self._channel.send(Note.LEAVES, " ".join(_resources.programs_of(os.getpid())))
+            self._channel.send(Note.LEAVES, " ".join(_programs.programs_of(os.getpid())))
 
     async def _on_attached(self, text: str) -> None:
         self._unattached -= 1
@@ -88,7 +91,7 @@ class Child:
 
     async def _report_ready(self) -> None:
         if not self._is_ready:
-            if _resources.holds_port():
+            if _ports.holds_port():
                 self._channel.send(Report.HOLDS_PORT)
             self._channel.send(Report.READY)
             self._is_ready = True
@@ -131,7 +134,7 @@ class Child:
         """The parent was killed, which must end the whole worker."""
         try:
             if self._worker.slots.has_jobs():
-                _resources.kill_programs(self._mark, _resources.programs_of(os.getpid()))
+                _programs.kill_programs(self._mark, _programs.programs_of(os.getpid()), self._job_programs.origins)
         finally:
             os._exit(1)
 
@@ -141,6 +144,7 @@ class Child:
         self._check()
 
     def _check(self) -> None:
+        self._job_programs.report_oldest()
         slots = self._worker.slots
         if self._awaited is not None:
             jobs, report = self._awaited

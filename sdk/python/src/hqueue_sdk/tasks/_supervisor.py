@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from .._threads import logger
-from . import _channel, _logs, _resources
+from . import _channel, _logs, _programs
 from ._channel import Channel, Note, Order, Report
 from ._pool import Ending, Pool, Step
 
@@ -96,11 +96,12 @@ class _Process:
         self.is_ready = False
         self.handled_signals: set[int] = set()
         self.mark = os.urandom(16).hex()
+        self.origins = _programs.Origins(plan.command)
         self.programs: list[str] | None = None
         """The processes that it has started. This is set only if it ends with unfinished jobs."""
         ours, theirs = socket.socketpair()
         with ours, theirs:
-            environment = {**os.environ, _channel.VARIABLE: str(theirs.fileno()), _resources.MARK_VARIABLE: self.mark}
+            environment = {**os.environ, _channel.VARIABLE: str(theirs.fileno()), _programs.MARK_VARIABLE: self.mark}
             self.popen = subprocess.Popen(plan.command, env=environment, pass_fds=[theirs.fileno()])
             self.channel = Channel(ours.detach())
 
@@ -149,7 +150,7 @@ class _Supervisor:
                 child.channel.send(action)
             else:
                 logger.warning("killing worker process %d, which has not %s", child.popen.pid, "ended" if child.is_ready else "started")
-                child.programs = _resources.programs_of(child.popen.pid)
+                child.programs = _programs.programs_of(child.popen.pid)
                 child.send_signal(signal.SIGKILL)
 
     def _start(self, child_id: int) -> None:
@@ -188,6 +189,8 @@ class _Supervisor:
                 self._health.touch()
             elif word is Note.HANDLES:
                 self._forward_signals(child, set(map(int, text.split())))
+            elif word is Note.ORIGINS:
+                child.origins.update(text)
             elif word is Note.LEAVES:
                 child.programs = text.split()
             elif word is Note.PRINT:
@@ -233,7 +236,7 @@ class _Supervisor:
         os.close(child.channel.descriptor)
         ending = self._pool.on_exit(child.id, status, time.monotonic())
         if status != 0 or child.programs is not None:
-            _resources.kill_programs(child.mark, child.programs or ())
+            _programs.kill_programs(child.mark, child.programs or (), child.origins)
         cause = f"signal {-status}" if status < 0 else f"status {status}"
         if ending is Ending.CRASHED:
             logger.warning("worker process %d has ended with %s, and is replaced", child.popen.pid, cause)
