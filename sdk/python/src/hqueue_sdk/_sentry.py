@@ -1,6 +1,7 @@
 """Gives each job a Sentry scope, and each final failure one event, if the application has loaded Sentry. The SDK never imports it."""
 
 import contextlib
+import logging
 import sys
 from collections.abc import Iterator
 from typing import Any
@@ -9,13 +10,24 @@ from ._message import Message
 from ._threads import logger
 
 _DJANGO_LOGGERS = ("django.tasks", "django_tasks")
-"""They log an error for every failed attempt, including those that will be retried."""
+"""They log an error for every failed attempt, including those that will be retried. The SDK's event replaces theirs, unless it is ignored."""
 
 
 def _loaded() -> Any:
     """Sentry 1 has other scopes, and gets its events from the log."""
     sentry = sys.modules.get("sentry_sdk")
     return sentry if hasattr(sentry, "isolation_scope") else None
+
+
+def _is_logger_ignored() -> bool:
+    """Returns whether the application has told Sentry to make no events of the SDK's log.
+
+    Sentry has no public way to ask. Its handler knows the patterns, and which list applies to events in its version.
+    """
+    with contextlib.suppress(Exception):
+        handler = sys.modules["sentry_sdk.integrations.logging"].EventHandler()
+        return not handler._can_record(logging.makeLogRecord({"name": logger.name}))
+    return False
 
 
 def job_scope(message: Message) -> contextlib.AbstractContextManager[None]:
@@ -30,7 +42,7 @@ def _isolated(sentry: Any, message: Message) -> Iterator[None]:
     def drop_repeat(event: dict[str, Any], exc_info: Any) -> dict[str, Any] | None:
         """Sentry 2 notices a repeated exception only within one context, and an async task has its own."""
         nonlocal last_reported
-        if event.get("logger") in _DJANGO_LOGGERS or exc_info[1] is last_reported:
+        if exc_info[1] is last_reported or (event.get("logger") in _DJANGO_LOGGERS and not _is_logger_ignored()):
             return None
         last_reported = exc_info[1]
         return event
@@ -52,7 +64,7 @@ def _describe(scope: Any, message: Message) -> None:
 
 
 def report_final_failure(message: Message, text: str, *arguments: object, error: BaseException | None = None) -> None:
-    """Logs an error. Whether Sentry makes an event of that depends on its version and its settings, so this makes one if it did not."""
+    """Logs an error. Not every version and setting of Sentry makes an event of that, so this then makes one, unless the log is ignored."""
     sentry = _loaded()
     if sentry is None:
         logger.error(text, *arguments, exc_info=error)
@@ -71,7 +83,7 @@ def report_final_failure(message: Message, text: str, *arguments: object, error:
             # Without a stack trace, Sentry would group the events by their text.
             scope.fingerprint = ["hqueue-given-up", message.topic]
         logger.error(text, *arguments, exc_info=error)
-        if has_event:
+        if has_event or _is_logger_ignored():
             return
         if error is None:
             sentry.capture_message(text % arguments, level="error")
