@@ -196,6 +196,11 @@ def test_invalid_schedules_are_refused(schedule):
         Settings.read("default", {"schedules": {"shop.tasks.write": schedule}})
 
 
+def test_arguments_cannot_be_both_by_name_and_by_position() -> None:
+    with pytest.raises(ImproperlyConfigured, match="only one of"):
+        Settings.read("default", {"arguments_by_name": True, "arguments_by_position": True})
+
+
 def test_an_older_backport_is_refused():
     done = run_python("""
 import django.conf, django.core.exceptions, django_tasks

@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from helpers import TIMEOUT, wait
 
+from hqueue_sdk.testing import Broker
+
 SETTINGS = """
 import os, signal, socket, sys
 
@@ -89,3 +91,17 @@ def test_in_process_loads_the_application_once(hqueue_broker, tmp_path):
         finally:
             worker.terminate()
     assert worker.returncode == 0
+
+
+def test_an_option_keeps_positional_arguments_in_the_result(hqueue_broker: Broker, tmp_path: Path) -> None:
+    (tmp_path / "settings.py").write_text(SETTINGS.partition("os.chdir")[0] + "TASKS['default']['OPTIONS']['arguments_by_position'] = True")
+    (tmp_path / "shop.py").write_text(SHOP)
+    environment = os.environ | {"DJANGO_SETTINGS_MODULE": "settings"}
+    view = "import django; django.setup(); import shop; print(shop.mail.enqueue('ann').id)"
+    result = tmp_path / subprocess.check_output([sys.executable, "-c", view], cwd=tmp_path, env=environment, text=True).strip()
+    with subprocess.Popen([sys.executable, "-m", "django", "hqueue_worker"], cwd=tmp_path, env=environment) as worker:
+        try:
+            wait(result.exists)
+        finally:
+            worker.terminate()
+    assert result.read_text() == "['ann'] {}"

@@ -18,8 +18,9 @@ POLICIES = {"fail": {"attempts": 2, "retry_max": 0.01}, "hang": {"attempts": 1, 
 """A job with one attempt has to start within its timeout, even on a busy machine."""
 FRAMES = {
     "plain": f"""
-import hqueue_sdk.tasks, tracing
-tasks = hqueue_sdk.tasks.Tasks("default", partitions=1, set_headers=tracing.set_headers, around=tracing.around)
+import os, hqueue_sdk.tasks, tracing
+options = dict(context_per_thread=True) if "PER_THREAD" in os.environ else dict()
+tasks = hqueue_sdk.tasks.Tasks("default", partitions=1, set_headers=tracing.set_headers, around=tracing.around, **options)
 task = lambda function: tasks.task(**{POLICIES}.get(function.__name__, {{}}))(function)
 """,
     "django": """
@@ -29,8 +30,11 @@ from django_tasks import task
 """,
 }
 SETTINGS = f"""
+import os
 INSTALLED_APPS = ["django_tasks", "hqueue_sdk.django"]
 options = dict(imports=["shop"], partitions=1, set_headers="tracing.set_headers", around="tracing.around")
+if "PER_THREAD" in os.environ:
+    options["context_per_thread"] = True
 options["policies"] = {{"shop." + name: policy for name, policy in {POLICIES}.items()}}
 TASKS = {{"default": {{"BACKEND": "hqueue_sdk.django.backend.HQueueBackend", "OPTIONS": options}}}}
 """
@@ -58,6 +62,9 @@ if "SENTRY" in os.environ:
 
     sentry_sdk.init(dsn="http://key@sentry.invalid/1", transport=Transport, auto_enabling_integrations=False)
     sentry_sdk.set_tag("region", "eu")
+    if "IGNORE" in os.environ:
+        import sentry_sdk.integrations.logging
+        getattr(sentry_sdk.integrations.logging, os.environ["IGNORE"])("hqueue_*")
 
 @task
 def serve():
@@ -133,6 +140,11 @@ def test_a_job_does_not_inherit_context_variables(application):
     assert application.run("for _ in range(20): serve.enqueue()", 20) == [["nobody"]] * 20
 
 
+def test_an_option_keeps_the_context_variables_of_a_thread(application: Application) -> None:
+    application.environment["PER_THREAD"] = "1"
+    assert application.run("for _ in range(20): serve.enqueue()", 20) == [["nobody"]] + [["ann"]] * 19
+
+
 def test_the_jobs_of_a_thread_share_djangos_cache_connection(tmp_path, hqueue_broker):
     said = Application("django", tmp_path, hqueue_broker).run("for _ in range(5): use_the_cache.enqueue()", 5)
     assert said == said[:1] * 5
@@ -158,6 +170,15 @@ def test_each_final_failure_is_one_sentry_event_with_its_own_user(application, v
         ["hang", None, [], "eu"],
         ["report_and_reject", {"id": "bob"}, ["Reject"], "eu"],
     ]
+
+
+@pytest.mark.parametrize(("version", "function"), [("2", "ignore_logger"), ("3", "ignore_logger_for_events")])
+def test_sentry_can_ignore_the_sdks_logger(application: Application, version: str, function: str) -> None:
+    application.environment |= {"SENTRY": "1", "IGNORE": function, "PYTHONPATH": str(Path(sys.prefix, f"sentry{version}"))}
+    # Only Sentry 2 makes events of log records by default, and Django logs each attempt itself.
+    from_django = [["fail", None, ["KeyError"], "eu"]] * 2 if (application.kind, version) == ("django", "2") else []
+    said = application.run("fail.enqueue(None); serve.enqueue()", len(from_django) + 1)
+    assert sorted(said, key=str) == [*from_django, ["nobody"]]
 
 
 def test_the_hook_sets_headers_for_every_kind_of_enqueue():

@@ -43,6 +43,8 @@ _MAX_UNINDEXED = 32
 _pack_result_head = struct.Struct(">bhqbhi").pack
 
 Listener = Callable[[Any], object]
+NewContext = Callable[[], contextvars.Context | None]
+"""Called on a job's thread for the context in which it runs. None stands for the thread's own."""
 
 
 class AcknowledgedFailure(Exception):
@@ -67,9 +69,7 @@ class Push:
     on_progress: "Callable[[Push], None] | None" = None
     """Called on the listener's thread when a partial result is due."""
 
-    def __init__(
-        self, pushed: _decode.Pushed, is_batch: bool, runs_tasks: bool = False, new_context: Callable[[], contextvars.Context] | None = None
-    ) -> None:
+    def __init__(self, pushed: _decode.Pushed, is_batch: bool, runs_tasks: bool = False, new_context: NewContext | None = None) -> None:
         self.id = pushed.id
         self.partition = pushed.partition
         self.epoch = pushed.epoch
@@ -200,9 +200,12 @@ class Push:
         except BaseException as error:  # noqa: BLE001 - even SystemExit must not end the thread or leave the push unanswered
             self._fail(error)
 
-    def _run_jobs(self, listener: Listener, new_context: Callable[[], contextvars.Context]) -> None:
+    def _run_jobs(self, listener: Listener, new_context: NewContext) -> None:
         for _ in self._arguments():
-            if not new_context().run(self._run_job, listener, self.messages[self.consumed]):
+            message = self.messages[self.consumed]
+            context = new_context()
+            has_succeeded = self._run_job(listener, message) if context is None else context.run(self._run_job, listener, message)
+            if not has_succeeded:
                 return
 
     def _run_job(self, listener: Listener, message: Message) -> bool:

@@ -14,7 +14,7 @@ from ._errors import Error
 from ._filter import Filter
 from ._health import Health, State
 from ._message import Data, Message, Position, duration_ms
-from ._push import Listener, Push
+from ._push import Listener, NewContext, Push
 from ._registration import Options, Registration
 from ._scheduler import Scheduler
 from ._settings import check_timeout
@@ -37,7 +37,7 @@ listening: contextvars.ContextVar["BaseSubscriber | None"] = contextvars.Context
 class BaseSubscriber(Draining, _runtime.ForkAware):
     name: str = ""
     _is_batch = False
-    _new_job_context: Callable[[], contextvars.Context] | None = None
+    _new_job_context: NewContext | None = None
     """With this, each message runs in a context and a Sentry scope of its own."""
 
     def __init__(

@@ -38,13 +38,13 @@ def loaded_topics() -> list[str]:
 
 
 def arguments_of(task: Any, settings: Settings) -> Arguments:
-    return _arguments(task.module_path, task.func, task.takes_context, settings.arguments_by_name)
+    return _arguments(task.module_path, task.func, task.takes_context, settings.arguments_by_name, settings.arguments_by_position)
 
 
 @functools.cache
-def _arguments(topic: str, function: Callable[..., Any], takes_context: bool, by_name: bool) -> Arguments:
+def _arguments(topic: str, function: Callable[..., Any], takes_context: bool, by_name: bool, by_position: bool) -> Arguments:
     """Django's own backends ignore annotations, and a task must get the same values from this one."""
-    return Arguments(topic, function, skips_first=takes_context, uses_annotations=False, by_name=by_name)
+    return Arguments(topic, function, skips_first=takes_context, uses_annotations=False, by_name=by_name, by_position=by_position)
 
 
 def encode_arguments(result: Any, settings: Settings, headers: Headers) -> tuple[bytes, Headers]:

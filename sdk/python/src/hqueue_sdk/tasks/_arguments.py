@@ -64,20 +64,29 @@ class _Layout(NamedTuple):
 class Arguments:
     """Encodes and decodes the arguments of one function. With `skips_first`, the worker supplies the first one.
 
-    A function gets its arguments by name, unless one of its decorators may depend on their positions. `by_name` ignores the decorators.
+    A function gets its arguments by name, unless one of its decorators may depend on their positions. `by_name` ignores the decorators,
+    and `by_position` assumes that every decorator depends on positions.
     """
 
     def __init__(
-        self, task: str, function: Callable[..., Any], *, skips_first: bool = False, uses_annotations: bool = True, by_name: bool = False
+        self,
+        task: str,
+        function: Callable[..., Any],
+        *,
+        skips_first: bool = False,
+        uses_annotations: bool = True,
+        by_name: bool = False,
+        by_position: bool = False,
     ) -> None:
         self._task = task
         self._function = function
         self._declared = _signature(function, skips_first, follow_wrapped=True)
         self._names = _positional_names(self._declared)
         self._wrapper = None if by_name else _wrapper_signature(function, skips_first)
-        self._forwarding = Forwarding.EVERYTHING if self._wrapper is None else forwarding(function)
-        self._sought = keywords_sought(function)
+        self._forwarding = Forwarding.EVERYTHING
+        self._sought = set() if by_position else keywords_sought(function)
         if self._wrapper is not None:
+            self._forwarding = Forwarding.UNKNOWN if by_position else forwarding(function)
             own = _positional_names(self._wrapper)
             self._names = own + [name for name in self._names[len(own) :] if name not in own]
         self._has_positional_only = any(each.kind is Parameter.POSITIONAL_ONLY for each in self._declared.parameters.values())

@@ -44,6 +44,8 @@ class Tasks:
 
     With `convert_strings=False`, a string stays a string even if its parameter is annotated as a UUID, a decimal, a date or a time. With
     `arguments_by_name`, a task's decorators get the arguments as keywords even if they may depend on positions.
+
+    With `context_per_thread`, a job sees the context variables that earlier jobs of its thread have set, such as a pushed Flask context.
     """
 
     def __init__(
@@ -59,12 +61,14 @@ class Tasks:
         convert_strings: bool = True,
         arguments_by_name: bool = False,
         dedup_window: float | timedelta | None = None,
+        context_per_thread: bool = False,
     ) -> None:
         check_set_headers(set_headers)
         self._outlet = Outlet(Sender(queue, client, partitions, ttl, retry_for, dedup_window_ms(dedup_window)), client, set_headers)
         self._around = around
         self._convert_strings = convert_strings
         self._arguments_by_name = arguments_by_name
+        self._context_per_thread = context_per_thread
         self._tasks: dict[str, Task[..., Any]] = {}
         self._policies: dict[str, Policy] = {}
         """Has only the tasks that the worker runs."""
@@ -233,6 +237,7 @@ class Tasks:
             concurrency=concurrency,
             drain_timeout=drain_timeout,
             options=options,
+            context_per_thread=self._context_per_thread,
             on_attached=update_schedules,
             refresh=declarations.restore,
             refresh_seconds=declarations.restore_seconds,

@@ -16,6 +16,7 @@ from .._errors import Error, is_refusal
 from .._health import State
 from .._message import Message
 from .._policy import Policy
+from .._push import NewContext
 from .._registration import Options
 from .._runtime import backoffs, block_on, call_soon
 from .._scheduler import Scheduler
@@ -50,8 +51,9 @@ class Subscription:
     """Replaces the client's, so that subscriptions with different clients can share their slots."""
     main: Subscriber | None = None
     """The worker sets this in the copy that it makes for each task with slots. That copy has no other task."""
-    new_context: Callable[[], contextvars.Context] = contextvars.copy_context
-    """Called on a job's thread for the context in which it runs."""
+    new_context: NewContext = contextvars.copy_context
+    context_per_thread: bool = False
+    """Jobs run in their thread's context instead of a new one."""
     on_hung: Callable[[Message], None] | None = None
     """Called on the I/O thread. With it, the worker ends without waiting for hung jobs."""
     on_attaching: Callable[[], None] = lambda: None
@@ -86,7 +88,7 @@ class Subscription:
             options={"ordering": "key", **(self.options or {})},
         )
         subscriber._registration.tasks = self.tasks
-        subscriber._new_job_context = self.new_context
+        subscriber._new_job_context = (lambda: None) if self.context_per_thread else self.new_context
         if self.main is not None:
             [(name, policy)] = self.tasks.items()
             assert policy.slots is not None

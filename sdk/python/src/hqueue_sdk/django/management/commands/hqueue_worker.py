@@ -110,6 +110,7 @@ def _subscription(worker: Worker, backend: HQueueBackend, queue: str, policies: 
         drain_timeout=options["drain_timeout"],
         options=backend._settings.subscription,
         new_context=new_context,
+        context_per_thread=backend._settings.context_per_thread,
         on_attached=update_schedules,
         refresh=declarations.restore,
         refresh_seconds=declarations.restore_seconds,
