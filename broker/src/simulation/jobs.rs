@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -16,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::clients::consumer::{Consumer, ConsumerWith};
 use super::clients::producer::Producer;
 use super::clients::worker::{JobHandler, Worker};
-use super::cluster::{BROKERS, Broker, Cluster, name};
+use super::cluster::{BROKERS, Broker, Cluster, address, name};
 use super::history::{Label, SharedHistory};
 use super::seeds::{seeds, simulate};
 use super::world::host::{Host, millis};
@@ -315,6 +317,33 @@ fn brokers_that_stop_together_with_a_worker_wait_for_its_jobs() {
         let _brokers = tokio::join!(join_all(brokers.into_iter().map(stop)), drain);
         scene.add_workers(1, 6).await;
         scene.check_each_ran_once("key").await;
+    });
+}
+
+#[test]
+fn a_job_that_fails_in_a_drain_during_a_move_does_not_wait_for_its_worker() {
+    simulate(seeds(4), async || {
+        let has_failed = AtomicBool::new(false);
+        let (mut scene, mut brokers) = Scene::new(1, &[("ordering", "key"), ("worker-timeout", "5m")], |_| millis(1..3)).await;
+        scene.consumer.handler = Arc::new(move |_| {
+            if has_failed.swap(true, Relaxed) { (millis(1..3), None) } else { (millis(4000..7000), Some(TPushFailure::FAILED)) }
+        });
+        let worker = scene.add_worker(1);
+        seconds(2).await;
+        scene.put(0..1, 1).await;
+        scene.add_workers(1, 1).await;
+        let owners = scene.cluster.call::<rpc::GetQueueLocations>(rpc::GetQueueLocationsArgs { queue_name: "q".into() }).await;
+        let owner = brokers.iter().position(|broker| owners[0] == address(broker.number).to_string().as_bytes()).unwrap();
+        let exit = async {
+            worker.detach();
+            while !worker.is_idle() {
+                sleep(millis(10..50)).await;
+            }
+            sleep(millis(500..700)).await;
+            scene.workers.remove(0).0.reset_connections();
+        };
+        let _restarted = tokio::join!(brokers.remove(owner).restart(&scene.cluster, millis(1000..20_000)), exit);
+        scene.cluster.drained_within("q", Duration::from_secs(30)).await;
     });
 }
 

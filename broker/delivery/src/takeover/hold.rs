@@ -258,6 +258,11 @@ impl Hold {
         if !self.held.is_empty() {
             self.take_held(calls, call);
         }
+        // The message stays unfinished, but its run is over. It must not wait for that worker, which may be about to exit.
+        let has_ended = matches!(reply, Reply::Busy { .. } | Reply::Deferred(_) | Reply::Rejected | Reply::Failed(_));
+        if has_ended && let Some(job) = calls.job_of(call).filter(|job| job.is_running) {
+            self.revision += u64::from(self.awaited.remove(&job));
+        }
     }
 
     /// Whether jobs are listed only until the next write of the record.
@@ -401,7 +406,11 @@ impl Hold {
         match (proof, self.epoch) {
             (Proof::Token(token), _) => token != 0 && self.former == Some(token),
             (Proof::Epoch(_), Some((_, EpochState::Inherited(last)))) if id > last => false,
-            (Proof::Epoch(reported), Some((epoch, _))) => reported == epoch || (reported.has_lineage_of(epoch) && self.lists(id)),
+            (Proof::Epoch(reported), Some((epoch, _))) => {
+                // A long job outlasts a backup or a `resume`, which start a new lineage and replay nothing.
+                let is_unreplayed = || self.lineages.covers(reported, id) && !self.ahead.contains(&id);
+                reported == epoch || (self.lists(id) && (reported.has_lineage_of(epoch) || is_unreplayed()))
+            }
             (Proof::Epoch(_), None) => false,
         }
     }

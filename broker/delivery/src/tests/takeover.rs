@@ -153,6 +153,20 @@ fn commands_that_repeat_messages_void_the_results() {
 }
 
 #[test]
+fn the_result_of_a_listed_job_outlasts_a_backup_but_not_a_replay() {
+    for (event, checkpoint) in [(Event::Hold(HoldEvent::Void), 1), (Event::Replay(Checkpoint::at(id(0))), 0)] {
+        let (mut fixture, epoch) = after_crash();
+        let call = fixture.adopt(&[1]).unwrap();
+        fixture.hold(HoldEvent::Running { call, worker: Some(7), message: Some(id(1)) });
+        fixture.delivery.handle(event.clone(), fixture.now);
+        fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+        fixture.crash();
+        apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
+        assert_eq!(fixture.checkpoint(), id(checkpoint), "{event:?}");
+    }
+}
+
+#[test]
 fn skipped_jobs_do_not_keep_the_later_results_of_their_keys_from_counting() {
     for memory in [40 * LANE_BYTES, usize::MAX] {
         let mut fixture = Fixture::new(Ordering::Key, 1209, 3);

@@ -74,6 +74,9 @@ pub trait Source: Debug + Send + Sync {
     /// Whether this run has ended, and the checkpoint has passed its messages without listing it, as it would a running redrive.
     fn has_passed(&self, job: &NamedJob) -> bool;
 
+    /// Whether the partition still awaits this worker's report about this message.
+    fn awaits(&self, worker: u64, id: MessageId) -> bool;
+
     /// Whether nothing but the call of another message can be in the way of this job's adoption.
     fn is_behind_another(&self, job: &NamedJob) -> bool;
 

@@ -100,7 +100,7 @@ impl WorkerReports<'_> {
     async fn adopt_absent(&self) {
         for (worker, ids) in self.listed.iter().filter(|(worker, _)| self.is_absent(**worker)) {
             let mut has_calls = false;
-            for id in ids {
+            for id in ids.iter().filter(|id| self.source.awaits(*worker, **id)) {
                 let job = NamedJob { id: -1, partition: self.source.partition(), ids: [*id].into(), ..NamedJob::empty() };
                 let link = Arc::new(Link::absent(*worker, job.clone(), self.since));
                 let endpoint = self.dispatcher.context.endpoint(EndpointSpec::attached(&format!("absent-worker-{worker:x}"), 0));

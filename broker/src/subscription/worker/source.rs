@@ -118,6 +118,10 @@ impl Source for SubscriptionWorker {
         last <= state.delivery.report().checkpoint.id && !state.delivery.hold().lists_for(job.worker, last)
     }
 
+    fn awaits(&self, worker: u64, id: MessageId) -> bool {
+        self.lock().delivery.hold().lists_for(worker, id)
+    }
+
     fn is_behind_another(&self, job: &NamedJob) -> bool {
         let state = self.lock();
         let report = state.delivery.report();
