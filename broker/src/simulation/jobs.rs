@@ -326,7 +326,7 @@ fn a_job_that_fails_in_a_drain_during_a_move_does_not_wait_for_its_worker() {
         let has_failed = AtomicBool::new(false);
         let (mut scene, mut brokers) = Scene::new(1, &[("ordering", "key"), ("worker-timeout", "5m")], |_| millis(1..3)).await;
         scene.consumer.handler = Arc::new(move |_| {
-            if has_failed.swap(true, Relaxed) { (millis(1..3), None) } else { (millis(4000..7000), Some(TPushFailure::FAILED)) }
+            if has_failed.swap(true, Relaxed) { (millis(1..3), None) } else { (millis(4000..5500), Some(TPushFailure::FAILED)) }
         });
         let worker = scene.add_worker(1);
         seconds(2).await;
@@ -335,10 +335,10 @@ fn a_job_that_fails_in_a_drain_during_a_move_does_not_wait_for_its_worker() {
         let owners = scene.cluster.call::<rpc::GetQueueLocations>(rpc::GetQueueLocationsArgs { queue_name: "q".into() }).await;
         let owner = brokers.iter().position(|broker| owners[0] == address(broker.number).to_string().as_bytes()).unwrap();
         let exit = async {
-            worker.detach();
             while !worker.is_idle() {
                 sleep(millis(10..50)).await;
             }
+            worker.detach();
             sleep(millis(500..700)).await;
             scene.workers.remove(0).0.reset_connections();
         };
