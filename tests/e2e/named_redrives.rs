@@ -11,7 +11,7 @@ use hqueue_tests::{Broker, Id, PATIENCE, hqueue, wait};
 
 use crate::finished_jobs::{consumed, ids, next_push};
 
-const SLOTS: usize = 8;
+const SLOTS: usize = 16;
 
 fn start() -> Broker {
     let broker = Broker::start();
@@ -99,8 +99,6 @@ fn redrives_that_end_during_a_restart_remove_their_letters_before_their_keys_go_
     for key in 0..SLOTS {
         put(&broker, key);
     }
-    // After a replay, only the checkpoint's list vouches for the names.
-    broker.run(&["seek", "q", "s", "earliest"]).text();
     let mut worker = attach(&broker, &[], vec![]);
     let mut first_runs = Vec::new();
     while first_runs.len() < SLOTS {

@@ -116,8 +116,8 @@ pub struct Hold {
     epoch: Option<(Epoch, EpochState)>,
     /// Jobs without a call, whose workers have yet to report.
     awaited: BTreeSet<Job>,
-    /// The jobs that were running at the takeover although the checkpoint had passed them, as in a redrive. A replay clears them.
-    passed_jobs: Vec<Job>,
+    /// A redelivery was released. It is not listed, but may be a job of any lineage that was adopted for the sake of its dead letter.
+    awaits_redelivery: bool,
     /// By worker: the messages of its larger pushes, while calls stand in for it. Only the first message of each key has such a call.
     held: BTreeMap<u64, Vec<Job>>,
     carried: Carried,
@@ -142,14 +142,13 @@ pub struct Hold {
 impl Hold {
     /// `last` is the newest id of the log, if there are messages after the checkpoint.
     pub(crate) fn new(progress: &Progress, checkpoint: MessageId, last: Option<MessageId>, mut random: fastrand::Rng) -> Self {
-        let listed = listing::read(progress);
         let mut hold = Self {
             wait: Wait::None,
             collecting: Collecting::Nothing,
             has_workers: progress.has_workers,
             epoch: progress.has_workers.then(|| (Epoch::random(&mut random), EpochState::New)),
             awaited: BTreeSet::new(),
-            passed_jobs: listed.iter().filter(|job| job.message.is_some_and(|id| id <= checkpoint)).copied().collect(),
+            awaits_redelivery: false,
             held: BTreeMap::new(),
             carried: Carried::new(),
             lineages: Lineages::new(progress.lineages.clone()),
@@ -174,7 +173,7 @@ impl Hold {
         let Some(last) = last.filter(|_| progress.has_workers) else { return hold };
         hold.wait = Wait::Due;
         hold.started_to = ordinal(last);
-        hold.awaited = listed;
+        hold.awaited = listing::read(progress);
         if let Some(stored) = progress.epoch {
             let last = stored.last.map_or(last, |earlier| earlier.min(last));
             hold.epoch = Some((Epoch::from_bits(stored.token), EpochState::Inherited(last)));
@@ -200,6 +199,7 @@ impl Hold {
             HoldEvent::Released(call) => {
                 self.wait = Wait::Due;
                 self.is_repositioned |= call <= obsolete_to;
+                self.awaits_redelivery |= calls.find(call).is_some_and(|call| call.is_redelivery);
                 self.awaited.extend(calls.find(call).into_iter().flat_map(OpenCall::jobs));
                 // If the worker is back, its results count for the whole of its pushes.
                 let held = self.take_held(calls, call);
@@ -221,6 +221,7 @@ impl Hold {
                     self.wait = Wait::Due;
                 } else if self.wait == Wait::None {
                     self.awaited.clear();
+                    self.awaits_redelivery = false;
                     self.failing_since = None;
                     self.replace_epoch(Epoch::next);
                 }
@@ -339,10 +340,10 @@ impl Hold {
         self.awaited.range(job..=Job { worker: u64::MAX, ..job }).next().is_some()
     }
 
-    /// Whether this worker had this message when the partition was taken over or its job was released.
+    /// Whether this worker had this message when the partition was taken over or its job was released, and is still awaited.
     pub fn lists_for(&self, worker: u64, id: MessageId) -> bool {
         let jobs = [true, false].map(|is_running| Job { message: Some(id), is_running, worker });
-        jobs.iter().any(|job| self.awaited.contains(job) || self.passed_jobs.binary_search(job).is_ok())
+        jobs.iter().any(|job| self.awaited.contains(job))
     }
 
     /// Whether a job has missed the grace period, so that an earlier message of its key may have run again after it.
@@ -360,7 +361,6 @@ impl Hold {
     /// The messages between these two are going to be delivered again, whatever their results were.
     pub(crate) fn reposition(&mut self, after: MessageId, read_to: Ordinal) {
         self.lineages.end_at(after);
-        self.passed_jobs.clear();
         if self.former.is_some() {
             self.former = Some(0);
             self.revision += 1;
@@ -441,6 +441,7 @@ impl Hold {
         listing::write(&jobs, progress);
         // A seek can pass a running job, whose success still has to remove its dead letter.
         let ended_to = jobs.iter().find_map(|job| job.message).map_or(checkpoint, |id| id.predecessor().min(checkpoint));
+        let ended_to = if self.awaits_redelivery { MessageId::MIN } else { ended_to };
         progress.lineages = self.lineages.to_store(ended_to, self.epoch.map(|(epoch, _)| epoch));
         progress.has_workers = self.may_have_jobs();
         progress.ahead = self.ahead.iter().copied().collect();

@@ -105,6 +105,11 @@ impl Supervisor<'_> {
             let (limit, setting) = self.time_limit();
             if age.saturating_add(since.elapsed()) >= limit {
                 if context.options().relaxes_key_order() {
+                    // The move would not wait for the cancellation, and the timeout would then not count. The next owner applies it.
+                    if context.gate.is_leaving(self.0.source.partition()) && !context.attached.is_last_stop() {
+                        job.handle.release();
+                        break Err(Outcome::Moved);
+                    }
                     job.handle.cancel(HUNG_AFTER).await;
                 }
                 let limit = duration::format(limit);

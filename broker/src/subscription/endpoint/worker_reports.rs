@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Event, Finished, HoldEvent, Jobs};
+use hqueue_delivery::{End, Event, Finished, HoldEvent, Jobs};
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep};
 
@@ -66,8 +66,17 @@ impl WorkerReports<'_> {
         }
     }
 
+    /// Leaves out a failure whose attempt is running again. The former owner has not counted it, and counting it now would cancel that job.
     pub fn results(&self) -> Vec<Arc<Finished>> {
-        links_of(self.dispatcher).iter().flat_map(|link| link.finished(self.source.partition())).collect()
+        let named = self.named();
+        let running = named.iter().filter(|job| !job.has_ended()).filter_map(|job| Some((job.attempt, *job.ids.first()?)));
+        let running: Vec<_> = running.collect();
+        let is_repeated = |result: &Finished| {
+            matches!(result.end, End::Failed(_))
+                && running.iter().any(|(attempt, id)| result.attempt == *attempt && result.contains(*id))
+        };
+        let all = links_of(self.dispatcher).into_iter().flat_map(|link| link.finished(self.source.partition()));
+        all.filter(|result| !is_repeated(result)).collect()
     }
 
     /// The messages of the named jobs that have not ended.

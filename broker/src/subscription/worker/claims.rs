@@ -18,9 +18,13 @@ use super::state::WorkerState;
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::subscription::report::CallTally;
 use crate::subscription::transport::NamedJob;
+use crate::time::Moment;
+use crate::wire::to_i64;
 
 /// A worker's jobs are adopted in turn, and must not wait for a dead-letter queue that is offline.
 const LETTER_TIMEOUT: Duration = Duration::from_millis(250);
+/// A worker names a run for ten minutes after its end. One more covers the difference between the clocks of two brokers.
+const NAME_LIFETIME: Duration = Duration::from_secs(11 * 60);
 
 /// Keeps a claim open. No sender reads from the partition meanwhile.
 struct Claimant<'a, W: Host> {
@@ -51,7 +55,9 @@ fn check_date(state: &WorkerState, job: &NamedJob) -> Result<(), Unadopted> {
     let Some(&last) = job.ids.last().filter(|_| job.has_ended() && job.epoch.is_none()) else { return Ok(()) };
     // An SDK that says `was_over` leaves out the epoch only for a redelivery, which is no result for an unfinished message.
     let may_be_unfinished = job.was_over && last > state.delivery.report().checkpoint.id;
-    if state.delivery.hold().lists_for(job.worker, last) || !(may_be_unfinished || state.may_be_replayed(last)) {
+    let oldest_end = Moment::now().0.saturating_sub(to_i64((job.named_at.elapsed() + NAME_LIFETIME).as_millis()));
+    let may_precede_replay = state.checkpoint.past().replayed.is_some_and(|replay| replay.at >= last.timestamp.max(oldest_end));
+    if state.delivery.hold().lists_for(job.worker, last) || !(may_be_unfinished || may_precede_replay) {
         return Ok(());
     }
     // The job's own call on a broken stream takes it over.

@@ -113,9 +113,8 @@ impl Source for SubscriptionWorker {
     }
 
     fn has_passed(&self, job: &NamedJob) -> bool {
-        let Some(&last) = job.ids.last().filter(|_| job.has_ended()) else { return false };
-        let state = self.lock();
-        last <= state.delivery.report().checkpoint.id && !state.delivery.hold().lists_for(job.worker, last)
+        let is_passed = |last: &MessageId| *last <= self.lock().delivery.report().checkpoint.id;
+        job.has_ended() && job.epoch.is_some() && job.ids.last().is_some_and(is_passed)
     }
 
     fn awaits(&self, worker: u64, id: MessageId) -> bool {

@@ -460,17 +460,12 @@ impl WorkerState {
         }
     }
 
-    /// Whether the message is older than the latest replay.
-    pub(super) fn may_be_replayed(&self, id: MessageId) -> bool {
-        self.checkpoint.past().replayed.is_some_and(|replayed| id.timestamp <= replayed.at)
-    }
-
     pub(super) fn start_call(&mut self, mut request: Request, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
         let first = request.slices.first()?.first;
         let last = request.slices.last()?.last;
         let gaps = std::mem::take(&mut request.gaps);
         let began = Moment::now();
-        request.may_have_run |= self.may_be_replayed(first);
+        request.may_have_run |= self.checkpoint.past().replayed.is_some_and(|replayed| first.timestamp <= replayed.at);
         let batch = Batch::new(request, memory);
         let Batch { call, messages, attempts, is_redelivery, .. } = batch;
         self.calls.insert(call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery });
