@@ -39,6 +39,8 @@ pub struct Progress {
     pub jobs: BTreeMap<u64, Vec<MessageId>>,
     /// For workers whose list in `jobs` is empty: the messages of their pushes, in ascending order. Not all of them need have started.
     pub held: BTreeMap<u64, Vec<MessageId>>,
+    /// The dead letters that each worker is running.
+    pub redriven: BTreeMap<u64, Vec<MessageId>>,
     /// The token of the subscriber's record of waiting messages, which the message store has. Only [`from_node`](Self::from_node) sets it.
     pub record: Option<u64>,
     /// The node names a record, but was written by hand since. Only [`from_node`](Self::from_node) sets it.
@@ -139,6 +141,8 @@ struct Fields {
     jobs: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     held: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    redriven: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     record: Option<Record>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -204,15 +208,20 @@ struct Finished {
 }
 
 impl Progress {
-    /// The payload of a checkpoint node, and whether it is complete. To stay within `max_bytes`, it omits `held` and then the last ranges.
+    /// The payload of a checkpoint node, and whether it is complete. To stay within `max_bytes`, it omits `held` and `redriven`, and then the last ranges.
     #[must_use]
     pub fn to_payload(&self, checkpoint: Checkpoint, max_bytes: usize) -> (Vec<u8>, bool) {
         let mut ranges = self.finished.len();
-        let mut held: BTreeMap<_, _> = self.held.iter().map(|(worker, ids)| (format!("{worker:x}"), format_held(ids))).collect();
+        let format = |lists: &BTreeMap<u64, Vec<MessageId>>| -> BTreeMap<_, _> {
+            lists.iter().map(|(worker, ids)| (format!("{worker:x}"), format_held(ids))).collect()
+        };
+        let mut held = format(&self.held);
+        let mut redriven = format(&self.redriven);
         loop {
-            let has_held = !held.is_empty();
+            let has_held = !(held.is_empty() && redriven.is_empty());
             let fields = Fields {
                 held: std::mem::take(&mut held),
+                redriven: std::mem::take(&mut redriven),
                 lineages: Lineages::new(&self.lineages, checkpoint),
                 dead_in_a_row: Some(self.dead_in_a_row).filter(|n| *n > 0),
                 dead_by_task: self.dead_by_task.iter().map(|(task, dead)| (format!("{task:x}"), *dead)).collect(),
@@ -260,6 +269,7 @@ impl Progress {
             has_workers: fields.workers == Some(true),
             jobs: fields.jobs.iter().filter_map(|(worker, ids)| parse_jobs(worker, ids)).collect(),
             held: fields.held.iter().filter_map(|(worker, ids)| parse_held(worker, ids)).collect(),
+            redriven: fields.redriven.iter().filter_map(|(worker, ids)| parse_held(worker, ids)).collect(),
             discards: fields.discarded.unwrap_or_default(),
             replayed: fields.replayed,
             skips: fields.skips.iter().filter_map(SkipFields::parse).collect(),

@@ -108,6 +108,16 @@ fn redrives_that_end_during_a_restart_remove_their_letters_before_their_keys_go_
         }
     }
     wait_for_letters(&broker, SLOTS);
+    // After a replay, only the checkpoint's list vouches for the names.
+    broker.run(&["seek", "q", "s", "earliest"]).text();
+    let mut replayed = 0;
+    while replayed < SLOTS {
+        for push in worker.pushes() {
+            reject(&mut worker, &push);
+            replayed += 1;
+        }
+    }
+    wait("the replay has ended", PATIENCE, || broker.subscription("q", "s").has_no_lag());
     let mut redrive = Command::new(hqueue());
     redrive.args(["dlq", "redrive", "q", "s", "--yes", "--connect", &broker.address()]);
     let mut redrive = redrive.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();

@@ -152,10 +152,11 @@ fn of_hung_workers(
     known: &[TProblem],
     ready_age: Duration,
 ) -> Option<TProblem> {
-    let hung_tasks: Vec<_> =
-        known.iter().filter(|problem| Kind::of(problem) == Kind::TaskHung).filter_map(|problem| problem.topic.as_ref()).collect();
-    let takes_hung_task =
-        |worker: &TWorkerStatus| hung_tasks.iter().any(|task| worker.tasks.as_ref().is_none_or(|tasks| tasks.contains(task)));
+    let hangs = || known.iter().filter(|problem| Kind::of(problem) == Kind::TaskHung);
+    // A problem without a topic is about several tasks.
+    let takes_hung_task = |worker: &TWorkerStatus| {
+        hangs().any(|problem| problem.topic.as_ref().zip(worker.tasks.as_ref()).is_none_or(|(task, tasks)| tasks.contains(task)))
+    };
     let has_cancelled_jobs =
         |worker: &TWorkerStatus| worker.name.as_ref().is_some_and(|name| findings.hung_workers.contains(name));
     let is_late = |ms: i64| Duration::from_millis(ms.unsigned_abs()) >= LATE;

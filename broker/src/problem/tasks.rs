@@ -29,9 +29,27 @@ pub(super) fn problems(status: &TSubscriptionStatus, findings: &Findings, mut wa
         hung.extend(task.hung());
         skipping.extend(task.skipping());
     }
+    if hung.is_empty() {
+        hung.extend(hung_together(status, findings));
+    }
     failing.extend(waiting);
     failing.sort_by_key(Severity::of);
     [failing, hung, skipping].into_iter().flat_map(|problems| problems.into_iter().take(LISTED_TASKS)).collect()
+}
+
+/// A dependency that stops answering holds up many tasks, of which none need have half of the slots.
+fn hung_together(status: &TSubscriptionStatus, findings: &Findings) -> Option<TProblem> {
+    let has_ready = status.workload.as_ref().is_some_and(|jobs| jobs.ready > Some(0));
+    let has_full_worker = status.workers.iter().flatten().any(|worker| worker.full_ms.is_some());
+    let tasks = || findings.tasks.values().filter(|task| task.trend.overdue > 0 && !task.has_timeout);
+    let slots = tasks().map(|task| task.slots).max().filter(|slots| *slots > 0)?;
+    let overdue = tasks().map(|task| task.trend.overdue).sum::<u64>().min(slots);
+    if !(has_ready && has_full_worker) || tasks().count() < 2 || overdue < slots.div_ceil(2) {
+        return None;
+    }
+    let summary = format!("several tasks seem to hang in {overdue} of {slots} slots: their jobs take far longer than before");
+    let advice = "; `jobs` lists them, so look for a dependency that they share";
+    Some(TProblem { detail: Some(advice.to_owned()), ..Kind::TaskHung.problem(summary) })
 }
 
 struct Task<'a> {

@@ -249,7 +249,6 @@ impl Calls {
     pub fn set_job(&mut self, id: CallId, next: Option<Job>) {
         let former = self.job_of(id);
         match self.tracked.get_mut(id).or_else(|| self.obsolete.iter_mut().find(|call| call.id == id)) {
-            Some(call) if call.is_redelivery => return,
             Some(OpenCall { state: CallState::Ahead { job, .. }, .. }) => *job = next,
             Some(call) => call.state = next.map_or(CallState::Sent, CallState::Running),
             None => return,

@@ -14,6 +14,7 @@ use super::carried::Carried;
 use super::finished::{Finished, Proof};
 use super::lineages::Lineages;
 use super::listing::{self, Jobs};
+use super::redriven::Redriven;
 use crate::call::{CallId, Reply, Request};
 use crate::choose::adoption::Unadopted;
 use crate::ending::IdRanges;
@@ -116,8 +117,7 @@ pub struct Hold {
     epoch: Option<(Epoch, EpochState)>,
     /// Jobs without a call, whose workers have yet to report.
     awaited: BTreeSet<Job>,
-    /// A redelivery was released. It is not listed, but may be a job of any lineage that was adopted for the sake of its dead letter.
-    awaits_redelivery: bool,
+    redriven: Redriven,
     /// By worker: the messages of its larger pushes, while calls stand in for it. Only the first message of each key has such a call.
     held: BTreeMap<u64, Vec<Job>>,
     carried: Carried,
@@ -148,7 +148,7 @@ impl Hold {
             has_workers: progress.has_workers,
             epoch: progress.has_workers.then(|| (Epoch::random(&mut random), EpochState::New)),
             awaited: BTreeSet::new(),
-            awaits_redelivery: false,
+            redriven: Redriven::new(progress),
             held: BTreeMap::new(),
             carried: Carried::new(),
             lineages: Lineages::new(progress.lineages.clone()),
@@ -191,6 +191,9 @@ impl Hold {
                     *until = (at + QUIET_TIME).min(*began + MAX_GRACE).max(*until);
                 }
             }
+            HoldEvent::Running { call, worker, message } if calls.find(call).is_some_and(|call| call.is_redelivery) => {
+                self.revision += u64::from(self.redriven.set(call, worker.zip(message)));
+            }
             HoldEvent::Running { call, worker, message } => {
                 calls.set_job(call, worker.map(|worker| Job { worker, message, is_running: message.is_some() }));
             }
@@ -199,7 +202,7 @@ impl Hold {
             HoldEvent::Released(call) => {
                 self.wait = Wait::Due;
                 self.is_repositioned |= call <= obsolete_to;
-                self.awaits_redelivery |= calls.find(call).is_some_and(|call| call.is_redelivery);
+                self.redriven.release(call);
                 self.awaited.extend(calls.find(call).into_iter().flat_map(OpenCall::jobs));
                 // If the worker is back, its results count for the whole of its pushes.
                 let held = self.take_held(calls, call);
@@ -221,7 +224,7 @@ impl Hold {
                     self.wait = Wait::Due;
                 } else if self.wait == Wait::None {
                     self.awaited.clear();
-                    self.awaits_redelivery = false;
+                    self.redriven.forget_released();
                     self.failing_since = None;
                     self.replace_epoch(Epoch::next);
                 }
@@ -259,6 +262,7 @@ impl Hold {
         if !self.held.is_empty() {
             self.take_held(calls, call);
         }
+        self.revision += u64::from(self.redriven.set(call, None));
         // The message stays unfinished, but its run is over. It must not wait for that worker, which may be about to exit.
         let has_ended = matches!(reply, Reply::Busy { .. } | Reply::Deferred(_) | Reply::Rejected | Reply::Failed(_));
         if has_ended && let Some(job) = calls.job_of(call).filter(|job| job.is_running) {
@@ -346,6 +350,11 @@ impl Hold {
         jobs.iter().any(|job| self.awaited.contains(job))
     }
 
+    /// The same for a redrive of this message, if no replay has come since.
+    pub fn lists_redrive(&self, worker: u64, id: MessageId) -> bool {
+        self.redriven.contains((worker, id))
+    }
+
     /// Whether a job has missed the grace period, so that an earlier message of its key may have run again after it.
     pub(super) fn is_too_late(&self) -> bool {
         self.is_repeating && !self.is_waiting()
@@ -361,6 +370,7 @@ impl Hold {
     /// The messages between these two are going to be delivered again, whatever their results were.
     pub(crate) fn reposition(&mut self, after: MessageId, read_to: Ordinal) {
         self.lineages.end_at(after);
+        self.redriven.forget_earlier();
         if self.former.is_some() {
             self.former = Some(0);
             self.revision += 1;
@@ -441,7 +451,9 @@ impl Hold {
         listing::write(&jobs, progress);
         // A seek can pass a running job, whose success still has to remove its dead letter.
         let ended_to = jobs.iter().find_map(|job| job.message).map_or(checkpoint, |id| id.predecessor().min(checkpoint));
-        let ended_to = if self.awaits_redelivery { MessageId::MIN } else { ended_to };
+        // Such a job is adopted as a redrive, and may be of any lineage.
+        let ended_to = if self.redriven.has_released() { MessageId::MIN } else { ended_to };
+        self.redriven.describe(progress);
         progress.lineages = self.lineages.to_store(ended_to, self.epoch.map(|(epoch, _)| epoch));
         progress.has_workers = self.may_have_jobs();
         progress.ahead = self.ahead.iter().copied().collect();
@@ -472,6 +484,11 @@ impl Hold {
     /// Whether workers are reporting, or their reports are being applied.
     pub fn is_collecting(&self) -> bool {
         matches!(self.wait, Wait::Grace { .. }) || self.collecting != Collecting::Nothing
+    }
+
+    /// The messages of the jobs without a call, whose workers have yet to report.
+    pub fn awaited_messages(&self) -> impl Iterator<Item = MessageId> {
+        self.awaited.iter().filter_map(|job| job.message)
     }
 
     pub fn awaits_jobs(&self) -> bool {

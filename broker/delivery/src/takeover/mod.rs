@@ -18,6 +18,7 @@ mod hold;
 mod job;
 mod lineages;
 mod listing;
+mod redriven;
 mod results;
 mod search;
 mod skipped;

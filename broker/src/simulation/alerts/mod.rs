@@ -135,6 +135,9 @@ fn jobs_that_hang_in_every_slot_are_noticed_after_all_brokers_have_crashed() {
         service.run(2).await;
         assert_status_has(service, "task export seems to hang").await;
         assert_status_has(service, "every worker is full").await;
+        service.crash_brokers().await;
+        service.run(2).await;
+        assert_status_has(service, "task export seems to hang").await;
     });
 }
 

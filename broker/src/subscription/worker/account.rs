@@ -89,6 +89,15 @@ impl Account {
         self.context.note(self.partition, What::Skipped { by: Mover::Interruption, ids });
     }
 
+    /// The same for jobs that a worker may be running without a call.
+    pub(super) fn enter_interrupted_jobs(&self, messages: impl Iterator<Item = MessageId>) {
+        let mut ids: IdRanges = messages.map(|id| id..=id).collect();
+        ids.dedup();
+        if !ids.is_empty() {
+            self.context.note(self.partition, What::Skipped { by: Mover::Interruption, ids });
+        }
+    }
+
     pub(super) fn is_logged(&self) -> bool {
         self.unlogged == (0, 0)
     }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use hqueue_delivery::{TopicId, TopicRuns, Unadopted};
+use hqueue_delivery::{Request, TopicId, TopicRuns, Unadopted};
 use hqueue_protocol::id::MessageId;
 
 use super::claims::claim_job;
 use super::host::Host;
+use super::state::WorkerState;
 use crate::partition::{Found, look_up};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::report::CallTally;
@@ -24,7 +25,11 @@ pub(super) async fn adopt(
 ) -> Result<Batch, Unadopted> {
     let ids = &*job.ids;
     let topics = topics_of(&**worker, ids).await;
-    let mut batch = claim_job(worker, job, |state, request| state.start_adopted(request, ids, endpoint, began)).await?;
+    let start = |state: &mut WorkerState, request: Request| {
+        state.adopted_tasks.extend(topics.first().map(|topic| (request.call, TopicId::of(topic))));
+        state.start_adopted(request, ids, endpoint, began)
+    };
+    let mut batch = claim_job(worker, job, start).await?;
     let mut runs = TopicRuns::default();
     for (id, topic) in ids.iter().zip(&topics) {
         batch.note_topic(*id, topic);

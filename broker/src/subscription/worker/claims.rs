@@ -57,7 +57,8 @@ fn check_date(state: &WorkerState, job: &NamedJob) -> Result<(), Unadopted> {
     let may_be_unfinished = job.was_over && last > state.delivery.report().checkpoint.id;
     let oldest_end = Moment::now().0.saturating_sub(to_i64((job.named_at.elapsed() + NAME_LIFETIME).as_millis()));
     let may_precede_replay = state.checkpoint.past().replayed.is_some_and(|replay| replay.at >= last.timestamp.max(oldest_end));
-    if state.delivery.hold().lists_for(job.worker, last) || !(may_be_unfinished || may_precede_replay) {
+    let hold = state.delivery.hold();
+    if hold.lists_for(job.worker, last) || hold.lists_redrive(job.worker, last) || !(may_be_unfinished || may_precede_replay) {
         return Ok(());
     }
     // The job's own call on a broken stream takes it over.

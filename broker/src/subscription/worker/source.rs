@@ -181,6 +181,7 @@ impl Source for SubscriptionWorker {
             }
             let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
             if *outcome == Outcome::Moved {
+                state.timers.released = Some(Instant::now());
                 state.handle(Event::Hold(HoldEvent::Released(call)));
             } else if is_in_doubt {
                 state.handle(Event::Hold(HoldEvent::InDoubt(call)));

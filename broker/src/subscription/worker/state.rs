@@ -1,12 +1,13 @@
 //! The mutable part of a worker, and the rule that schedules it.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{
     Action, Blockage, CallId, CallTable, Delivery, Demand, Ending, Event, How, KeyStanding, Losses, Obstacle, Phase, Request,
-    Stale, Wanted,
+    Stale, TopicId, Wanted,
 };
 use hqueue_metadata::{Checkpoint, Discards, Progress};
 use hqueue_protocol::id::MessageId;
@@ -93,6 +94,8 @@ pub(super) struct WorkerState {
     pub(super) is_recovering: bool,
     /// Set while a move of the partition waits for that task.
     pub(super) move_deadline: Option<Instant>,
+    /// The tasks of the adopted calls, whose messages the state machine has not seen.
+    pub(super) adopted_tasks: BTreeMap<CallId, TopicId>,
     /// The revision of the hold for which a write of the checkpoint was last asked for.
     hold_revision: u64,
     /// Set while calls outlast a handover on this broker.
@@ -133,6 +136,7 @@ impl WorkerState {
             letters,
             is_recovering: false,
             move_deadline: None,
+            adopted_tasks: BTreeMap::new(),
             hold_revision: 0,
             outlasting: None,
             keeping: Keeping::default(),
@@ -231,6 +235,7 @@ impl WorkerState {
         for call in self.calls.values().filter(|call| !call.is_redelivery && call.first <= to) {
             self.account.enter_interrupted(call, to);
         }
+        self.account.enter_interrupted_jobs(self.delivery.hold().awaited_messages().filter(|id| *id <= to));
     }
 
     /// How many waiting and how many unread messages are known to have expired, and are not counted yet.
@@ -391,7 +396,8 @@ impl WorkerState {
         /// If no worker has returned within the default `--worker-timeout`, none is likely to be running a job.
         const RETURN_TIME: Duration = Duration::from_secs(30);
         let hold = self.delivery.hold();
-        let is_deserted = hold.is_due() && !hold.awaits_former_calls() && self.timers.created.elapsed() >= RETURN_TIME;
+        let awaited_since = self.timers.released.unwrap_or(self.timers.created);
+        let is_deserted = hold.is_due() && !hold.awaits_former_calls() && awaited_since.elapsed() >= RETURN_TIME;
         if is_deserted || !hold.may_hear_of(id) {
             return None;
         }
@@ -490,6 +496,7 @@ impl WorkerState {
 
     pub(super) fn end_call(&mut self, call: CallId) -> Option<InFlightCall> {
         let ended = self.calls.remove(call)?;
+        self.adopted_tasks.remove(&call);
         if let Some(own) = &self.outlasting {
             own.call_ended.notify_one();
         }

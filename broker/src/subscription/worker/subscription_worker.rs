@@ -416,7 +416,8 @@ impl SubscriptionWorker {
             return Vec::new();
         }
         let state = self.lock();
-        state.calls.entries().filter_map(|(id, call)| Some((state.delivery.details().task_of(id)?, call.began))).collect()
+        let task_of = |id| state.delivery.details().task_of(id).or_else(|| state.adopted_tasks.get(&id).copied());
+        state.calls.entries().filter_map(|(id, call)| Some((task_of(id)?, call.began))).collect()
     }
 
     /// How many waits a `resume` would end.

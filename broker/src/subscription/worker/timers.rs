@@ -23,6 +23,8 @@ pub(super) struct Timers {
     pub(super) expiry_stored: Option<Instant>,
     pub(super) give_up: GiveUpCheck,
     pub(super) created: Instant,
+    /// When a running job was last released.
+    pub(super) released: Option<Instant>,
     /// The deadline of the earliest running timer.
     pub(super) armed: Option<Instant>,
 }
@@ -37,6 +39,7 @@ impl Timers {
             expiry_stored: None,
             give_up: GiveUpCheck::Unknown,
             created: now,
+            released: None,
             armed: None,
         }
     }
