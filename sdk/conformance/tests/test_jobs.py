@@ -64,13 +64,15 @@ def lose_a_result(broker: Broker, worker: Adapter, gates: Path, voids_report: bo
     broker.put("a/until1", "b/until2", "c")
     worker.wait_for("begin")
     data = broker.directory / "data"
-    # Going back to a copy loses the result of the first job every time. After a resume, the worker's report of it does not count either.
+    # Going back to a copy loses the result of the first job every time. After a seek, the worker's report of it does not count either.
     if voids_report:
-        broker.run("resume", "q", "s")
+        broker.run("seek", "q", "s", "earliest")
     broker.process.terminate()
     broker.process.wait()
     shutil.copytree(data, gates / "copy")
     broker.start()
+    # A job that had ended by then would not count against the seek.
+    wait("the job is adopted", lambda: "attached://" in broker.run("jobs", "q", "s"))
     (gates / "1").touch()
     worker.wait_for("begin", "b/until2")
     broker.kill()
