@@ -71,7 +71,7 @@ pub trait Source: Debug + Send + Sync {
     /// Whether the messages of a run that has ended have to run again, as after a replay.
     fn is_outdated(&self, job: &NamedJob) -> bool;
 
-    /// Whether this run has ended, and the checkpoint has passed its messages. A run without an epoch may be a redrive, and never has.
+    /// Whether this run has ended, and the checkpoint has passed its messages. It is false without an epoch, as for a redrive.
     fn has_passed(&self, job: &NamedJob) -> bool;
 
     /// Whether the partition still awaits this worker's report about this message.

@@ -18,13 +18,9 @@ use super::state::WorkerState;
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::subscription::report::CallTally;
 use crate::subscription::transport::NamedJob;
-use crate::time::Moment;
-use crate::wire::to_i64;
 
 /// A worker's jobs are adopted in turn, and must not wait for a dead-letter queue that is offline.
 const LETTER_TIMEOUT: Duration = Duration::from_millis(250);
-/// A worker names a run for ten minutes after its end. One more covers the difference between the clocks of two brokers.
-const NAME_LIFETIME: Duration = Duration::from_secs(11 * 60);
 
 /// Keeps a claim open. No sender reads from the partition meanwhile.
 struct Claimant<'a, W: Host> {
@@ -44,19 +40,18 @@ pub(super) async fn claim_job<T>(
     start: impl FnOnce(&mut WorkerState, Request) -> T,
 ) -> Result<T, Unadopted> {
     let _one_at_a_time = worker.context().adopting.lock().await;
-    check_date(&worker.lock(), job)?;
+    refuse_stale_name(&worker.lock(), job)?;
     let claim = Claim::Running { ids: &job.ids, attempt: job.attempt, epoch: job.epoch, has_ended: job.has_ended() };
     Claimant::open(worker, claim).run(start).await?.ok_or(Unadopted::Never)
 }
 
 /// Refuses a run that has ended and has no epoch, if it may be older than a replay. A worker still names a redrive long after its
 /// success, which must neither pass for the replay nor remove the dead letter of a later failure.
-fn check_date(state: &WorkerState, job: &NamedJob) -> Result<(), Unadopted> {
+fn refuse_stale_name(state: &WorkerState, job: &NamedJob) -> Result<(), Unadopted> {
     let Some(&last) = job.ids.last().filter(|_| job.has_ended() && job.epoch.is_none()) else { return Ok(()) };
     // An SDK that says `was_over` leaves out the epoch only for a redelivery, which is no result for an unfinished message.
     let may_be_unfinished = job.was_over && last > state.delivery.report().checkpoint.id;
-    let oldest_end = Moment::now().0.saturating_sub(to_i64((job.named_at.elapsed() + NAME_LIFETIME).as_millis()));
-    let may_precede_replay = state.checkpoint.past().replayed.is_some_and(|replay| replay.at >= last.timestamp.max(oldest_end));
+    let may_precede_replay = state.checkpoint.past().replayed.is_some_and(|replay| replay.at >= last.timestamp);
     let hold = state.delivery.hold();
     if hold.lists_for(job.worker, last) || hold.lists_redrive(job.worker, last) || !(may_be_unfinished || may_precede_replay) {
         return Ok(());
