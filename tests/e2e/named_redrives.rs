@@ -48,6 +48,15 @@ fn reject(worker: &mut Stream, push: &TPush) {
     worker.write(&TConsumerFrame::new(vec![result], None, None, None, None));
 }
 
+fn finish_a_job(broker: &Broker) -> (Stream, TPush) {
+    put(broker, 0);
+    let mut worker = attach(broker, &[], vec![]);
+    let push = next_push(&mut worker);
+    worker.answer(&push);
+    wait("it is finished", PATIENCE, || broker.subscription("q", "s").has_no_lag());
+    (worker, push)
+}
+
 fn wait_for_letters(broker: &Broker, count: usize) {
     wait(&format!("there are {count} dead letters"), PATIENCE, || letters(broker, "q", "s").len() == count);
 }
@@ -55,11 +64,7 @@ fn wait_for_letters(broker: &Broker, count: usize) {
 #[test]
 fn an_old_redrive_does_not_pass_for_a_replay() {
     let mut broker = start();
-    put(&broker, 0);
-    let mut worker = attach(&broker, &[], vec![]);
-    let push = next_push(&mut worker);
-    worker.answer(&push);
-    wait("it is finished", PATIENCE, || broker.subscription("q", "s").has_no_lag());
+    let (_worker, push) = finish_a_job(&broker);
     broker.run(&["pause", "q", "s"]).text();
     broker.run(&["seek", "q", "s", "earliest"]).text();
     broker.stop();
@@ -72,11 +77,7 @@ fn an_old_redrive_does_not_pass_for_a_replay() {
 #[test]
 fn an_old_redrive_does_not_remove_the_letter_of_a_replay() {
     let mut broker = start();
-    put(&broker, 0);
-    let mut worker = attach(&broker, &[], vec![]);
-    let push = next_push(&mut worker);
-    worker.answer(&push);
-    wait("it is finished", PATIENCE, || broker.subscription("q", "s").has_no_lag());
+    let (mut worker, push) = finish_a_job(&broker);
     broker.run(&["seek", "q", "s", "earliest"]).text();
     let replay = next_push(&mut worker);
     reject(&mut worker, &replay);
