@@ -10,8 +10,8 @@ use hqueue_delivery::{Applied, Ending, Finished, How, IdRanges, Letter, Loss, Pr
 use hqueue_metadata::Discards;
 use hqueue_protocol::id::MessageId;
 
+use super::backlog::uncounted::Uncounted;
 use super::context::WorkerContext;
-use super::uncounted::Uncounted;
 use crate::subscription::checkpoint::CheckpointState;
 use crate::subscription::outcome::{AcceptedRequest, Exchange, Outcome};
 use crate::subscription::report::{Call, CallTally, InFlightCall, Mover, What};

@@ -10,7 +10,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::QueueStore;
 use parking_lot::Mutex;
 
-use super::letter_gate::LetterGate;
+use super::dead_letters::gate::LetterGate;
 use crate::memory::Footprint;
 use crate::partition::{CommitWaiters, TopicFilter};
 use crate::subscription::checkpoint::{CheckpointUpdater, Unread};

@@ -9,11 +9,10 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::account::{CallReport, Circumstances, is_attempt};
-use super::adoption::adopt;
-use super::host::Host;
-use super::reader::BatchReader;
+use super::read::reader::BatchReader;
 use super::state::Turn;
 use super::subscription_worker::SubscriptionWorker;
+use super::takeover::adoption::adopt;
 use super::turn::take_turn;
 use crate::subscription::endpoint::{Batch, NoBatch, Slot, Source};
 use crate::subscription::flow::TransitPermit;
@@ -85,7 +84,7 @@ impl Source for SubscriptionWorker {
             state.handle_with(Event::Acknowledged { call, count }, Circumstances::Call(&mut report));
         });
         if batch.is_redelivery {
-            self.waits().has_results.notify_waiters();
+            self.waits.has_results.notify_waiters();
         }
         batch.skip(count);
     }
@@ -129,11 +128,11 @@ impl Source for SubscriptionWorker {
     }
 
     fn is_interrupted(&self, batch: &Batch) -> bool {
-        self.state.lock().letters.cancellations.includes(batch.call)
+        self.lock().letters.cancellations.includes(batch.call)
     }
 
     fn is_obsolete(&self, batch: &Batch) -> bool {
-        let state = self.state.lock();
+        let state = self.lock();
         state.is_closed || (!batch.is_redelivery && batch.call <= state.delivery.report().obsolete_to)
     }
 
@@ -212,7 +211,7 @@ impl Source for SubscriptionWorker {
             (is_dead, is_blocked)
         });
         if is_redelivery {
-            self.waits().has_results.notify_waiters();
+            self.waits.has_results.notify_waiters();
         }
         if is_blocked {
             self.context.report_blocked(partition, first, error);
@@ -221,12 +220,12 @@ impl Source for SubscriptionWorker {
     }
 
     fn is_pending(&self, id: MessageId) -> bool {
-        let state = self.state.lock();
+        let state = self.lock();
         state.is_closed || state.delivery.details().state_of(id).is_some_and(|state| state != MessageState::DeadLettering)
     }
 
     fn holds_up_others(&self, id: MessageId) -> bool {
-        self.state.lock().delivery.details().holds_up_others(id)
+        self.lock().delivery.details().holds_up_others(id)
     }
 
     fn store_checkpoint(self: Arc<Self>) {

@@ -1,21 +1,29 @@
 //! The worker of one subscription in one partition. It passes events to the state machine, and starts the tasks that carry out its actions.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_delivery::{Census, Event, HoldEvent, Need, Parallelism, Report, Token, TopicId};
 use hqueue_metadata::{Checkpoint, Discards, Ordering, Progress, Selection};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::account::Circumstances;
 use super::cell::{StateCell, StateGuard};
+use super::commands::sweeper;
 use super::context::WorkerContext;
-use super::filter_changes::FilterChanges;
-use super::host::{Host, Waits};
+use super::dead_letters::{removal, writer};
+use super::expiry::{give_up, log_start, truncation};
+use super::progress::{keeper, record_loss};
+use super::read::ahead;
+use super::read::filter_changes::FilterChanges;
 use super::state::{Summary, Turn, WorkerState};
-use super::{ahead, dead_letter, give_up, keeper, log_start, record_loss, recovery, removal, sweeper, truncation};
+use super::takeover::recovery;
 use crate::partition::{Guide, Tally, TopicFilter};
+use crate::subscription::records::RecordHandle;
 use crate::subscription::report::{Mover, What};
 use crate::time::Moment;
 
@@ -42,35 +50,33 @@ pub struct SubscriptionWorker {
     pub(super) selection: Mutex<Option<Arc<Selection>>>,
     /// No other lock is taken under this one.
     pub(super) filter_changes: Mutex<FilterChanges>,
-    waits: Waits,
+    pub(super) waits: Waits,
 }
 
-impl Host for SubscriptionWorker {
-    fn context(&self) -> &WorkerContext {
-        &self.context
-    }
+/// What a worker's tasks wait for.
+#[derive(Debug, Default)]
+pub(super) struct Waits {
+    /// Locked while the record is read or written.
+    pub(super) record: tokio::sync::Mutex<Option<Box<RecordHandle>>>,
+    /// Locked while dead letters are removed. The letter of a later failure waits for that, or it could be removed too.
+    pub(super) removing: tokio::sync::Mutex<()>,
+    /// Wakes the task that keeps the record.
+    pub(super) has_upkeep: Notify,
+    /// Wakes the commands that wait for redriven messages or for dead letters.
+    pub(super) has_results: Notify,
+    /// Wakes those who wait in [`SubscriptionWorker::until`].
+    changed: Notify,
+    /// Set if there are any, so that other changes cost no notification. The lock of the state orders its accesses.
+    is_watched: AtomicBool,
+}
 
-    fn waits(&self) -> &Waits {
-        &self.waits
-    }
-
-    fn guide(&self) -> Guide {
-        Guide::new(self.context.waiters.clone(), self.partition, self).remembering(self.selection.lock().clone())
-    }
-
-    fn lock(&self) -> StateGuard<'_> {
-        self.state.lock()
-    }
-
-    fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut WorkerState) -> T) -> T {
-        let mut state = self.state.lock();
-        let result = change(&mut state);
-        self.queue_checkpoint(&mut state);
-        dead_letter::schedule(self, &mut state);
-        removal::schedule(self, &mut state);
-        sweeper::schedule(self, &mut state);
-        self.schedule(state);
-        result
+impl Waits {
+    #[inline]
+    pub(super) fn note_change(&self) {
+        if self.is_watched.load(Relaxed) {
+            self.is_watched.store(false, Relaxed);
+            self.changed.notify_waiters();
+        }
     }
 }
 
@@ -171,6 +177,43 @@ impl SubscriptionWorker {
         self.context.filter()
     }
 
+    /// Lets a scanner skip what the subscriber does not want.
+    pub(super) fn guide(&self) -> Guide {
+        Guide::new(self.context.waiters.clone(), self.partition, self).remembering(self.selection.lock().clone())
+    }
+
+    /// Locks the state, to read it or to take work from it.
+    pub(super) fn lock(&self) -> StateGuard<'_> {
+        self.state.lock()
+    }
+
+    /// Applies a change, then starts whatever the new state calls for. Since that depends on the state alone, no wakeup can be lost.
+    pub(super) fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut WorkerState) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        self.queue_checkpoint(&mut state);
+        writer::schedule(self, &mut state);
+        removal::schedule(self, &mut state);
+        sweeper::schedule(self, &mut state);
+        self.schedule(state);
+        result
+    }
+
+    /// Waits until the state meets a condition, which is checked after each update. This is cancel safe.
+    pub(super) async fn until(&self, is_met: impl Fn(&WorkerState) -> bool) {
+        loop {
+            let changed = self.waits.changed.notified();
+            {
+                let state = self.lock();
+                if is_met(&state) {
+                    return;
+                }
+                self.waits.is_watched.store(true, Relaxed);
+            }
+            changed.await;
+        }
+    }
+
     // Scheduling.
 
     /// Asks for a write of the checkpoint if it has changed.
@@ -230,7 +273,7 @@ impl SubscriptionWorker {
             let stop = self.context.scope.stop.clone();
             self.context.scope.spawn(async move {
                 if let Some(worker) = stop.run_until_cancelled(sleep_until(deadline)).await.and_then(|()| worker.upgrade()) {
-                    if log_start::is_check_due(&mut worker.state.lock()) {
+                    if log_start::is_check_due(&mut worker.lock()) {
                         Box::pin(log_start::follow(&worker, false)).await;
                     }
                     worker.update(|state| state.timers.armed.take_if(|armed| *armed == deadline));

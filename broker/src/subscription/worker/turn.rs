@@ -6,12 +6,12 @@ use hqueue_delivery::{Action, Decision, Demand, Grant, Recipient};
 use hqueue_metadata::Ordering;
 use tokio::time::Instant;
 
-use super::age_limit::is_doubted;
-use super::host::Host;
-use super::log_start;
-use super::reader::BatchReader;
-use super::stale::StaleJobs;
+use super::expiry::age_limit::is_doubted;
+use super::expiry::log_start;
+use super::expiry::stale::StaleJobs;
+use super::read::reader::BatchReader;
 use super::state::{Turn, WorkerState};
+use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::endpoint::{Batch, NoBatch, Slot};
 use crate::subscription::flow::TransitPermit;
 
@@ -27,23 +27,23 @@ struct Progress {
     grant: Option<Grant>,
 }
 
-pub(super) async fn take_turn(worker: &Arc<impl Host>, slot: Slot, memory: TransitPermit) -> Result<Batch, NoBatch> {
+pub(super) async fn take_turn(worker: &Arc<SubscriptionWorker>, slot: Slot, memory: TransitPermit) -> Result<Batch, NoBatch> {
     if log_start::is_check_due(&mut worker.lock()) {
         Box::pin(log_start::follow(worker, false)).await;
     }
-    let has_shares = worker.context().options().ordering == Ordering::Key;
+    let has_shares = worker.context.options().ordering == Ordering::Key;
     let mut progress = Progress { is_decided: !has_shares, ..Progress::default() };
-    let mut stale = StaleJobs::new(worker.context(), worker.partition(), &slot.endpoint);
+    let mut stale = StaleJobs::new(&worker.context, worker.partition(), &slot.endpoint);
     for _ in 0..MAX_STEPS {
         let (action, epoch) = {
             let mut state = worker.lock();
-            match progress.next_action(&**worker, &mut state, &slot)? {
+            match progress.next_action(worker, &mut state, &slot)? {
                 Action::Again => {
                     stale.add(state.take_stale());
                     continue;
                 }
                 Action::Send(request) => {
-                    let counted = has_shares.then(|| worker.context().group().shares.count(request.share));
+                    let counted = has_shares.then(|| worker.context.group().shares.count(request.share));
                     let mut batch = state.start_call(request, Arc::clone(&slot.endpoint), memory).ok_or(NoBatch::Passed)?;
                     batch.counted = counted;
                     return Ok(batch);
@@ -63,8 +63,8 @@ pub(super) async fn take_turn(worker: &Arc<impl Host>, slot: Slot, memory: Trans
 }
 
 impl Progress {
-    fn next_action(&mut self, worker: &impl Host, state: &mut WorkerState, slot: &Slot) -> Result<Action, NoBatch> {
-        let context = worker.context();
+    fn next_action(&mut self, worker: &SubscriptionWorker, state: &mut WorkerState, slot: &Slot) -> Result<Action, NoBatch> {
+        let context = &worker.context;
         let now = Instant::now();
         state.turn = Turn::Running;
         state.timers.suspended_until = None;
@@ -94,10 +94,10 @@ impl Progress {
     }
 }
 
-fn decide(worker: &impl Host, state: &mut WorkerState, slot: &Slot, now: Instant) -> Result<Option<Grant>, NoBatch> {
+fn decide(worker: &SubscriptionWorker, state: &mut WorkerState, slot: &Slot, now: Instant) -> Result<Option<Grant>, NoBatch> {
     let Some(bid) = state.delivery.bid(false) else { return Ok(None) };
     state.has_bid = true;
-    match worker.context().group().shares.decide(worker.partition(), bid, slot.tasks.as_deref(), slot.free, now) {
+    match worker.context.group().shares.decide(worker.partition(), bid, slot.tasks.as_deref(), slot.free, now) {
         Decision::Call(grant) => Ok(grant),
         Decision::Await(other) => Err(NoBatch::Awaits(other)),
         _ => Err(NoBatch::Passed),

@@ -1,0 +1,220 @@
+//! An operator's commands about the jobs of one partition that have a task, a key or both.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use hqueue_delivery::{Event, Listing, Need, Rows, Selection};
+use hqueue_protocol::id::MessageId;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use super::by_message::KeyUnskippable;
+use super::inventory::{Inventory, messages_of};
+use super::jobs::waiting_job;
+use crate::subscription::report::Jobs;
+use crate::subscription::worker::progress::keeper::{Keeper, PAGE_JOBS};
+use crate::subscription::worker::state::WorkerState;
+use crate::subscription::worker::subscription_worker::SubscriptionWorker;
+use crate::time::Moment;
+
+// The waits of each command add up to less than a client's timeout of 30 s.
+const SEARCH_WAIT: Duration = Duration::from_secs(10);
+const LETTERS_WAIT: Duration = Duration::from_secs(5);
+const RECOUNT_WAIT: Duration = Duration::from_secs(5);
+const RESUME_WAIT: Duration = Duration::from_secs(20);
+/// This many add up to 20 KB to a checkpoint.
+const MAX_SKIPS: usize = 256;
+/// A list shows the jobs that are due next among this many, each of which may need a read.
+const MAX_COMPARED: usize = 10_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SelectedCount {
+    pub messages: u64,
+    /// Otherwise there may be more.
+    pub is_exact: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SkippedJobs {
+    pub messages: u64,
+    pub is_exact: bool,
+    /// How many of them are not stored as dead letters yet.
+    pub remaining: u64,
+}
+
+/// The matching jobs that were stored when this was created.
+#[derive(Debug)]
+pub struct Selected<'a> {
+    worker: &'a Arc<SubscriptionWorker>,
+    /// `None` if the partition is no longer ours.
+    selection: Option<Selection>,
+    has_key: bool,
+}
+
+impl<'a> Selected<'a> {
+    pub fn new(worker: &'a Arc<SubscriptionWorker>, topic: Option<&[u8]>, key: Option<&[u8]>) -> Self {
+        let committed = worker.context.store.committed(worker.partition()).ok();
+        let selection = committed.map(|committed| Selection::new(topic, key, committed.last.unwrap_or(MessageId::MIN)));
+        Self { worker, selection, has_key: key.is_some() }
+    }
+
+    /// Counts the unfinished ones, whatever they wait for.
+    pub async fn count(&self) -> SelectedCount {
+        self.count_within(SEARCH_WAIT).await
+    }
+
+    /// About the oldest of those that have neither a call nor a wait of their own, in ascending order.
+    pub async fn queued(&self, limit: usize) -> Vec<MessageId> {
+        self.find(Listing::Queued, limit).await.into_iter().take(limit).collect()
+    }
+
+    /// At least `limit` of those that wait for another attempt, if there are so many. They are not sorted.
+    pub async fn waiting(&self, limit: usize) -> Jobs {
+        let found = self.find(Listing::SetBack, MAX_COMPARED).await;
+        let oldest: Vec<_> = found.iter().copied().take(limit).collect();
+        let mut keeper = Keeper::new(self.worker).await;
+        // `status` reports a record that cannot be read.
+        Box::pin(keeper.load(Rows::Of { ids: &oldest, message: None })).await;
+        let state = self.worker.lock();
+        let details = state.delivery.details();
+        // A task that is paused or unknown is shown by its oldest job.
+        let topic = self.selection.and_then(Selection::topic).filter(|_| !self.has_key);
+        let is_selected = |id| found.contains(&id) || topic.is_some_and(|topic| details.leads_topic(id, topic));
+        let (obstacles, _) = details.due_next(usize::MAX, Instant::now());
+        let selected = obstacles.into_iter().filter(|(obstacle, _)| is_selected(obstacle.id));
+        let now = Moment::now();
+        let waiting = selected.map(|(obstacle, messages)| waiting_job(self.worker.partition(), obstacle, messages, now));
+        Jobs { waiting: waiting.collect(), has_more_waiting: found.len() > limit, ..Jobs::default() }
+    }
+
+    /// Keeps them from being sent, and waits a while for their dead letters.
+    pub async fn skip(&self) -> Result<SkippedJobs, KeyUnskippable> {
+        let worker = self.worker;
+        if !worker.context.can_dead_letter() {
+            return Err(KeyUnskippable::NoDeadLetterQueue);
+        }
+        let selection = self.selection.ok_or(KeyUnskippable::NotYet)?;
+        let SelectedCount { messages, is_exact } = self.count().await;
+        if messages == 0 && is_exact {
+            return Ok(SkippedJobs { messages, is_exact, remaining: 0 });
+        }
+        worker.update(|state| add_skip(state, selection))?;
+        self.store_checkpoint().await?;
+        let is_over = |state: &WorkerState| {
+            !(state.letters.sweeping.is_running || state.delivery.needs(Need::Letters) || state.delivery.needs(Need::Scan))
+        };
+        // The command reports what remains at the deadline.
+        let _ = timeout(LETTERS_WAIT, worker.until(is_over)).await;
+        let left = self.count_within(RECOUNT_WAIT).await;
+        worker.context.checkpoints.write_now(worker).await;
+        Ok(SkippedJobs { messages, is_exact, remaining: if left.is_exact { left.messages.min(messages) } else { messages } })
+    }
+
+    /// Ends their waits, and returns how many it has ended when the command has to answer. Returns `None` if they cannot be found yet.
+    pub async fn resume(&self) -> Option<SelectedCount> {
+        let selection = self.selection?;
+        let worker = Arc::clone(self.worker);
+        let waits = Arc::new(AtomicU64::new(0));
+        let ended = Arc::clone(&waits);
+        let (done, result) = oneshot::channel();
+        self.worker.context.scope.spawn_until_stop(async move {
+            // The command may have stopped waiting.
+            let _ = done.send(Box::pin(end_waits(&worker, selection, &ended)).await);
+        });
+        let result = timeout(RESUME_WAIT, result).await;
+        let is_exact = result.is_ok();
+        if let Ok(result) = result {
+            result.ok()??;
+        }
+        if let Some(task) = selection.topic().filter(|_| !self.has_key) {
+            // This lifts the throttle of the task's outage.
+            self.worker.handle(Event::Recovered(Some(task)));
+        }
+        Some(SelectedCount { messages: waits.load(Relaxed), is_exact })
+    }
+
+    fn inventory(&self, listing: Listing) -> Inventory<'a> {
+        Inventory::new(self.worker, &self.worker.lock(), self.selection.into_iter().collect(), listing)
+    }
+
+    async fn count_within(&self, patience: Duration) -> SelectedCount {
+        let mut inventory = self.inventory(Listing::Uncounted);
+        let mut messages = 0;
+        let search = async {
+            while let Some(jobs) = inventory.next().await {
+                messages += jobs.iter().map(|slice| u64::from(slice.count)).sum::<u64>();
+            }
+        };
+        let has_ended = timeout(patience, Box::pin(search)).await.is_ok();
+        messages += inventory.take_counts().iter().map(|(_, jobs)| jobs).sum::<u64>();
+        SelectedCount { messages, is_exact: has_ended && inventory.is_exact() && self.selection.is_some() }
+    }
+
+    /// Searches until it has at least `enough`, or its time is up.
+    async fn find(&self, listing: Listing, enough: usize) -> BTreeSet<MessageId> {
+        let mut inventory = self.inventory(listing);
+        let mut found = BTreeSet::new();
+        let search = async {
+            while found.len() < enough
+                && let Some(jobs) = inventory.next().await
+            {
+                found.extend(messages_of(&jobs).map(|job| job.id));
+            }
+        };
+        let _ = timeout(SEARCH_WAIT, Box::pin(search)).await;
+        found
+    }
+
+    async fn store_checkpoint(&self) -> Result<(), KeyUnskippable> {
+        let worker = self.worker;
+        // A write that was under way lacks the skip, so only the next one counts.
+        let commit = {
+            let _writing = worker.writing.lock().await;
+            let mut state = worker.lock();
+            state.checkpoint.touch();
+            state.checkpoint.commit(state.checkpoint.current().id)
+        };
+        worker.context.checkpoints.write_now(worker).await;
+        if worker.state.checkpoint().is_stored(commit) { Ok(()) } else { Err(KeyUnskippable::NotStored) }
+    }
+}
+
+fn add_skip(state: &mut WorkerState, selection: Selection) -> Result<(), KeyUnskippable> {
+    if state.is_closed || !state.delivery.report().phase.uses_record() {
+        return Err(KeyUnskippable::NotYet);
+    }
+    // A job that waits for days keeps the checkpoint from passing the skips after it.
+    if state.delivery.details().skips().len() >= MAX_SKIPS {
+        if !state.letters.sweeping.is_complete {
+            state.letters.sweeping.is_due = true;
+            return Err(KeyUnskippable::TooManySkips);
+        }
+        state.handle(Event::SkipsCompleted);
+    }
+    state.handle(Event::SkipSelected(selection));
+    state.checkpoint.touch();
+    state.letters.sweeping.is_due = true;
+    state.letters.sweeping.is_complete = false;
+    Ok(())
+}
+
+async fn end_waits(worker: &Arc<SubscriptionWorker>, selection: Selection, waits: &AtomicU64) -> Option<()> {
+    let mut inventory = Inventory::new(worker, &worker.lock(), vec![selection], Listing::SetBack);
+    while let Some(slices) = inventory.next().await {
+        let jobs: Vec<_> = messages_of(&slices).collect();
+        for page in jobs.chunks(PAGE_JOBS) {
+            let mut keeper = Keeper::new(worker).await;
+            keeper.load_holders(page).await?;
+            worker.update(|state| {
+                for job in page {
+                    waits.fetch_add(state.delivery.details().is_waiting(job.id).into(), Relaxed);
+                    state.handle(Event::ResumeMessage(job.id));
+                }
+                (!state.is_closed).then_some(())
+            })?;
+        }
+    }
+    inventory.is_exact().then_some(())
+}

@@ -1,0 +1,115 @@
+//! The task that makes dead letters of the jobs that were skipped by task, without waiting for their turns.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_delivery::{Action, Demand, Listing, Need, Occasion, Rows};
+use hqueue_protocol::stored::StoredMessage;
+use tokio::time::{Instant, sleep};
+
+use super::inventory::{Inventory, messages_of};
+use crate::subscription::worker::progress::keeper::{Keeper, PAGE_JOBS};
+use crate::subscription::worker::read::ahead;
+use crate::subscription::worker::state::WorkerState;
+use crate::subscription::worker::subscription_worker::SubscriptionWorker;
+
+/// A pass can miss jobs that move between lanes meanwhile, so another follows. Those that evade this many wait for their turns.
+const MAX_PASSES: u32 = 8;
+/// Delivery cannot use its record during the scans and writes for a page. A page needs a few dozen, and the next pass does the rest.
+const MAX_ROUNDS: usize = 512;
+/// The wait after a pass that has failed doubles between these.
+const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// A page may have to wait until a crowd of keys before it has been sorted.
+const COLLECT_WAIT: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Found {
+    Nothing,
+    /// Only jobs that have to wait for their turns.
+    Unreachable,
+    Condemned,
+}
+
+/// Starts the task if the state calls for it.
+pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
+    let sweeping = &mut state.letters.sweeping;
+    if sweeping.is_due && !sweeping.is_running {
+        sweeping.is_due = false;
+        sweeping.is_running = true;
+        worker.context.scope.spawn_until_stop(Box::pin(run(Arc::clone(worker))));
+    }
+}
+
+async fn run(worker: Arc<SubscriptionWorker>) {
+    // After a takeover, workers may yet report that some of these jobs are running or finished.
+    let patience = worker.context.options().worker_timeout().saturating_sub(worker.lock().timers.created.elapsed());
+    let is_known = |state: &WorkerState| !(state.delivery.hold().awaits_jobs() || state.delivery.hold().awaits_results());
+    let _ = tokio::time::timeout(patience, worker.until(is_known)).await;
+    let mut backoff = BACKOFF.0;
+    let mut passes = 0;
+    let mut found = Found::Condemned;
+    while (found == Found::Condemned || (found == Found::Unreachable && passes == 1))
+        && passes < MAX_PASSES
+        && !worker.lock().is_closed
+    {
+        if let Some(result) = pass(&worker).await {
+            found = result;
+            passes += 1;
+        } else {
+            sleep(backoff).await;
+            backoff = BACKOFF.1.min(2 * backoff);
+        }
+    }
+    worker.update(|state| {
+        let sweeping = &mut state.letters.sweeping;
+        sweeping.is_running = false;
+        sweeping.is_complete = found == Found::Nothing && !sweeping.is_due;
+    });
+}
+
+/// Returns `None` if it has to be repeated.
+async fn pass(worker: &Arc<SubscriptionWorker>) -> Option<Found> {
+    let mut inventory = {
+        let state = worker.lock();
+        Inventory::new(worker, &state, state.delivery.details().skips().to_vec(), Listing::Uncondemned)
+    };
+    let mut found = Found::Nothing;
+    while let Some(slices) = inventory.next().await {
+        let jobs: Vec<_> = messages_of(&slices).collect();
+        for page in jobs.chunks(PAGE_JOBS) {
+            found = found.max(sweep(worker, page).await?);
+            // Condemned jobs that pile up would be stored in the record first.
+            worker.until(|state| state.is_closed || !state.delivery.needs(Need::Letters)).await;
+        }
+        if worker.lock().delivery.details().skips().is_empty() {
+            return Some(Found::Nothing);
+        }
+    }
+    inventory.is_exact().then_some(found)
+}
+
+async fn sweep(worker: &Arc<SubscriptionWorker>, jobs: &[StoredMessage<'_>]) -> Option<Found> {
+    // Under `--max-span`, the first jobs of the page can make room for the others.
+    let is_collected = ahead::collect(worker, None, jobs.last()?.id, Instant::now() + COLLECT_WAIT).await.is_ok();
+    let mut keeper = Keeper::new(worker).await;
+    keeper.load_holders(jobs).await?;
+    let mut found = Found::Unreachable;
+    let mut left = jobs.to_vec();
+    for _ in 0..MAX_ROUNDS {
+        let action = worker.update(|state| if state.is_closed { None } else { state.poll(Demand::Sweep(&left)) });
+        let Some(Action::Swept(swept)) = action else { return None };
+        if swept.has_condemned {
+            found = Found::Condemned;
+        }
+        left.retain(|job| swept.left.binary_search(&job.id).is_ok());
+        if left.is_empty() {
+            break;
+        }
+        if !swept.needs_scan {
+            keeper.write(Occasion::Memory).await?;
+            keeper.load_holders(&left).await?;
+        }
+        keeper.load(Rows::Needed).await?;
+    }
+    is_collected.then_some(found)
+}

@@ -1,0 +1,243 @@
+//! The task that stores a partition's dead letters, in batches. Later messages wait for a letter only while that works promptly.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hqueue_delivery::{Action, Demand, Event, Letter, MessageState, Need, TopicId};
+use hqueue_protocol::stored::StoredSlice;
+use hqueue_storage::store::StoreError;
+use tokio::time::{sleep, timeout};
+
+use super::gate::{LetterPass, WRITE_BYTES};
+use super::removal;
+use crate::memory::Tenant;
+use crate::partition::{MessageScanner, TopicFilter};
+use crate::subscription::letter::DeadLetter;
+use crate::subscription::report::Reporter;
+use crate::subscription::worker::account::Circumstances;
+use crate::subscription::worker::context::WorkerContext;
+use crate::subscription::worker::state::WorkerState;
+use crate::subscription::worker::subscription_worker::SubscriptionWorker;
+use crate::webhook::without_excerpt;
+
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// A write that takes longer returns its share of the budget, which other subscriptions may be waiting for.
+const SLOW_WRITE: Duration = Duration::from_millis(200);
+/// After this long, later messages stop waiting for the write.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+/// A batch of this size still shares its sync with those of other partitions. A larger letter is written alone.
+const BATCH_BYTES: usize = 240 << 10;
+/// The memory of a letter apart from its message, error and stack trace, which is mostly its headers.
+const LETTER_BYTES: usize = 1 << 10;
+/// The letters of one key are often close together, but they may each need a read.
+const READ_BYTES: usize = 64 << 10;
+/// Keeps the reads of a batch from a remote store well within `MAX_WAIT`.
+const MAX_READS: usize = 64;
+
+/// The first letters of an action, with their messages.
+#[derive(Default)]
+struct LetterBatch {
+    letters: Vec<DeadLetter>,
+    /// For each letter that the batch covers, the topic of its message if that still exists.
+    topics: Vec<Option<TopicId>>,
+    bytes: usize,
+}
+
+/// Starts the task if the state calls for it.
+pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
+    if !has_letters(&worker.context, state) {
+        // A seek can leave traces whose letters are never stored.
+        state.letters.traces.clear();
+    } else if !state.letters.is_storing {
+        state.letters.is_storing = true;
+        worker.context.scope.spawn(run(Arc::clone(worker)));
+    }
+}
+
+fn has_letters(context: &WorkerContext, state: &WorkerState) -> bool {
+    state.delivery.needs(Need::Letters) && !state.is_closed && !context.scope.stop.is_cancelled()
+}
+
+/// Stores one batch. The last update starts the task again if more letters are waiting.
+async fn run(worker: Arc<SubscriptionWorker>) {
+    let context = &worker.context;
+    // Without ordering, no message waits for a letter.
+    if context.options().ordering == hqueue_metadata::Ordering::None && context.letter_gate.is_open() {
+        context.letter_gate.gather().await;
+    }
+    let mut storing = pin!(store(&worker));
+    let result = loop {
+        match timeout(MAX_WAIT, &mut storing).await {
+            Ok(result) => break result,
+            Err(_) if context.scope.abort.is_cancelled() => return,
+            Err(_) => worker.update(WorkerState::delay_letters),
+        }
+    };
+    if let Err(reason) = result {
+        worker.update(|state| {
+            if let Some(skip) = state.letters.skip.take() {
+                // The requester may have timed out.
+                let _ = skip.1.send(Err(format!("{reason}; the broker keeps trying")));
+            }
+            state.delay_letters();
+        });
+        context.reporter.note_error(&format!("cannot store a dead letter, so the checkpoint waits: {reason}"));
+        context.scope.stop.run_until_cancelled(sleep(context.options().retry_min.clamp(BACKOFF.0, BACKOFF.1))).await;
+    }
+    worker.update(|state| state.letters.is_storing = false);
+}
+
+async fn store(worker: &Arc<SubscriptionWorker>) -> Result<(), String> {
+    let context = &worker.context;
+    let turn = context.letter_gate.enter().await;
+    let limit = if context.letter_gate.is_open() { BATCH_BYTES / LETTER_BYTES } else { 1 };
+    let action = worker.update(|state| if has_letters(context, state) { state.poll(Demand::Letters(limit)) } else { None });
+    let Some(Action::StoreLetters(letters)) = action else { return Ok(()) };
+    removal::spare(worker, &letters).await;
+    let topics = write(worker, &letters, turn).await?;
+    worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(topics)));
+    worker.waits.has_results.notify_waiters();
+    Ok(())
+}
+
+/// Finishes and logs the letters of a batch. Each comes with its topic, unless it had expired.
+fn finish<'a>(
+    context: &WorkerContext,
+    partition: i16,
+    state: &mut WorkerState,
+    batch: impl Iterator<Item = (&'a Letter, Option<TopicId>)>,
+) {
+    let mut stored = Vec::new();
+    for (letter, topic) in batch {
+        let id = letter.id;
+        state.letters.traces.remove(&id);
+        // After a seek, or once another worker has taken over, it is no longer ours to finish.
+        if state.is_closed || state.delivery.details().state_of(id) != Some(MessageState::DeadLettering) {
+            continue;
+        }
+        if let Some(topic) = topic {
+            if let Some(skip) = state.letters.skip.take_if(|skip| skip.0 == id) {
+                // The requester may have timed out.
+                let _ = skip.1.send(Ok(()));
+            }
+            state.handle_with(Event::DeadLettered(id), Circumstances::Letter(letter, topic));
+            stored.push(letter);
+        } else {
+            state.handle(Event::LetterMissed(id));
+        }
+        state.letters.are_delayed = false;
+    }
+    let Reporter { queue, name: subscriber, .. } = &*context.reporter;
+    // A message that has failed gets a line of its own. Those that were never tried share one.
+    for group in stored.chunk_by(|one, next| one.attempts == 0 && next.attempts == 0 && one.error == next.error) {
+        let Some(Letter { id, attempts, error }) = group.first() else { continue };
+        tracing::warn!(
+            queue, subscriber, partition, %id, attempts, count = group.len(), event = "dead_lettered",
+            "dead-lettered: {}", without_excerpt(error)
+        );
+    }
+}
+
+/// Stores the first of these letters, and returns for each of them the topic of its message if that still existed.
+async fn write(
+    worker: &Arc<SubscriptionWorker>,
+    letters: &[Letter],
+    turn: LetterPass<'_>,
+) -> Result<Vec<Option<TopicId>>, String> {
+    let context = &worker.context;
+    let pool = &context.budget.letters;
+    let tenant = Tenant::anonymous(None, context.reporter.queue.as_bytes());
+    let mut grant = None;
+    let (batch, mut memory) = loop {
+        let memory = context.budget.reserve(if letters.len() > 1 { BATCH_BYTES + READ_BYTES } else { 0 }).await;
+        let batch = read(worker, letters).await.map_err(|error| error.to_string())?;
+        if batch.letters.is_empty() {
+            return Ok(batch.topics);
+        }
+        let needed = batch.bytes + WRITE_BYTES;
+        grant = grant.or_else(|| pool.try_reserve(tenant, needed));
+        if grant.is_some() {
+            break (batch, memory);
+        }
+        // Waiting letters hold no memory, so they cannot delay deliveries. They are read again afterwards.
+        drop((batch, memory));
+        grant = Some(pool.reserve(tenant, needed).await);
+    };
+    memory.shrink_to(batch.bytes);
+    let mut keep = pin!(turn.write(batch.bytes, context.letters.keep(batch.letters)));
+    let quick = timeout(SLOW_WRITE, &mut keep).await;
+    drop(memory);
+    match quick {
+        Ok(result) => result?,
+        Err(_) => keep.await?,
+    }
+    drop(grant);
+    Ok(batch.topics)
+}
+
+/// Reads the messages of as many letters as fit in a batch. The letters are sorted by id.
+async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<LetterBatch, StoreError> {
+    let context = &worker.context;
+    let partition = worker.partition();
+    let mut batch = LetterBatch::default();
+    let Some((first, last)) = letters.first().zip(letters.last()) else { return Ok(batch) };
+    let mut scanner =
+        MessageScanner::new(Arc::clone(&context.store), partition, TopicFilter::default(), first.id, last.id.successor());
+    let mut reads = 0;
+    let mut next: Option<StoredSlice> = None;
+    for letter in letters {
+        while next.as_ref().is_none_or(|message| message.first < letter.id) {
+            if scanner.is_hand_empty() {
+                if reads == MAX_READS {
+                    return Ok(batch);
+                }
+                reads += 1;
+                scanner.reset(letter.id, None);
+                scanner.fill_cold(1, if letter.id == last.id { 1 } else { READ_BYTES }).await?;
+            }
+            next = scanner.take(1, usize::MAX)?.pop();
+            if next.is_none() {
+                break;
+            }
+        }
+        let Some(mut message) = next.take_if(|message| message.first == letter.id) else {
+            batch.topics.push(None);
+            continue;
+        };
+        let trace = trace_of(worker, letter);
+        let bytes = message.bytes.len() + letter.error.len() + trace.as_ref().map_or(0, String::len) + LETTER_BYTES;
+        if batch.bytes + bytes <= BATCH_BYTES {
+            // A copy does not keep the rest of its block in memory.
+            message.bytes = Bytes::copy_from_slice(&message.bytes);
+        } else if !batch.letters.is_empty() {
+            break;
+        }
+        batch.bytes += bytes;
+        let topic = message.messages().flatten().next().map(|message| message.topic);
+        batch.topics.push(Some(context.reporter.tasks.admit(topic.unwrap_or_default())));
+        batch.letters.push(DeadLetter {
+            queue: context.reporter.queue.clone(),
+            subscriber: context.reporter.name.clone(),
+            partition,
+            message,
+            attempts: letter.attempts,
+            error: letter.error.to_string(),
+            trace,
+        });
+        if batch.bytes >= BATCH_BYTES {
+            break;
+        }
+    }
+    Ok(batch)
+}
+
+/// No trace is held for a message that is skipped or given up some time after it failed, but the recent failures may still have it.
+fn trace_of(worker: &Arc<SubscriptionWorker>, letter: &Letter) -> Option<String> {
+    let held = worker.lock().letters.traces.get(&letter.id).map(|trace| trace.text().to_owned());
+    if held.is_some() || letter.attempts == 0 {
+        return held;
+    }
+    worker.context.reporter.calls.last_trace(worker.partition(), letter.id)
+}

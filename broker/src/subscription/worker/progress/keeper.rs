@@ -1,0 +1,338 @@
+//! The task that loads and writes a worker's record. It runs only while the state machine has something for it to do.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_delivery::{Action, Census, Demand, Event, Need, Occasion, Phase, Query, Rows};
+use hqueue_protocol::stored::StoredMessage;
+use hqueue_storage::delayed::Row;
+use hqueue_storage::store::{Committed, StoreError};
+use parking_lot::Mutex;
+use tokio::sync::MutexGuard;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{Keeping, RecordFault, record_loss};
+use crate::subscription::records::{RecordError, RecordHandle};
+use crate::subscription::report::Reporter;
+use crate::subscription::worker::state::WorkerState;
+use crate::subscription::worker::subscription_worker::SubscriptionWorker;
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A shutdown or handover has 8 s in all, and the checkpoint still has to be written.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(4);
+/// Opening a record takes a few rounds of scans. Whatever is left is loaded in the background.
+const OPENING_ROUNDS: usize = 4;
+/// A write with this many changes may have been cut short, so a flush continues with another.
+const LARGE_WRITE: usize = 1000;
+/// The lanes of this many jobs may exceed the memory, by about half a megabyte.
+pub const PAGE_JOBS: usize = 512;
+
+/// What the task does next.
+enum Step {
+    Work { scans: bool, write: Option<Occasion> },
+    Sleep(Instant),
+    End,
+}
+
+/// Exclusive access to the record. No lane is evicted while it exists.
+#[derive(Debug)]
+pub struct Keeper<'a> {
+    worker: &'a Arc<SubscriptionWorker>,
+    handle: MutexGuard<'a, Option<Box<RecordHandle>>>,
+}
+
+/// Starts or wakes the task if the state calls for it.
+pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: Instant) {
+    if state.keeping.is_running && !state.keeping.is_sleeping {
+        return;
+    }
+    match next_step(worker, state, now) {
+        Step::End => {}
+        _ if worker.context.scope.stop.is_cancelled() => {}
+        _ if !std::mem::replace(&mut state.keeping.is_running, true) => worker.context.scope.spawn(run(Arc::clone(worker))),
+        Step::Sleep(_) => {}
+        Step::Work { .. } => {
+            state.keeping.is_sleeping = false;
+            worker.waits.has_upkeep.notify_one();
+        }
+    }
+}
+
+fn next_step(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: Instant) -> Step {
+    let keeping = &mut state.keeping;
+    let needs_scan = state.delivery.needs(Need::Scan);
+    let needs_eviction = state.delivery.needs(Need::Eviction);
+    let has_changes = state.delivery.needs(Need::Write);
+    if !needs_scan {
+        keeping.scan_failure = None;
+    }
+    if !needs_eviction && !has_changes {
+        keeping.write_failure = None;
+    }
+    if state.is_closed || !(needs_scan || needs_eviction || has_changes) {
+        return Step::End;
+    }
+    let retry_at = |failure: &Option<Box<RecordFault>>| failure.as_ref().map_or(now, |failure| failure.retry_at);
+    let scan_at = needs_scan.then(|| retry_at(&keeping.scan_failure));
+    // Lookups come first, because the record cannot pass a message that waits for one.
+    let evicts = needs_eviction && !state.delivery.needs(Need::Lookup);
+    let interval = has_changes.then(|| *keeping.write_at.get_or_insert_with(|| worker.context.records.next_write(now)));
+    let write_at = if evicts { Some(now) } else { interval }.map(|at| at.max(retry_at(&keeping.write_failure)));
+    let occasion = if evicts { Occasion::Memory } else { Occasion::Interval };
+    let scans = scan_at.is_some_and(|at| at <= now);
+    let write = write_at.filter(|at| *at <= now).map(|_| occasion);
+    if scans || write.is_some() {
+        return Step::Work { scans, write };
+    }
+    scan_at.into_iter().chain(write_at).min().map_or(Step::End, Step::Sleep)
+}
+
+async fn run(worker: Arc<SubscriptionWorker>) {
+    let stop = &worker.context.scope.stop;
+    while !stop.is_cancelled() {
+        let step = {
+            let mut state = worker.lock();
+            let step = next_step(&worker, &mut state, Instant::now());
+            state.keeping.is_running = !matches!(step, Step::End);
+            state.keeping.is_sleeping = matches!(step, Step::Sleep(_));
+            if !state.keeping.is_running {
+                state.keeping.write_at = None;
+            }
+            step
+        };
+        match step {
+            Step::End => return,
+            Step::Sleep(until) => _ = stop.run_until_cancelled(timeout_at(until, worker.waits.has_upkeep.notified())).await,
+            Step::Work { scans, write } => {
+                let work = async {
+                    let mut keeper = Keeper::new(&worker).await;
+                    if scans {
+                        keeper.load(Rows::Needed).await;
+                    }
+                    if let Some(occasion) = write {
+                        keeper.write(occasion).await;
+                    }
+                };
+                worker.context.scope.abort.run_until_cancelled(Box::pin(work)).await;
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+}
+
+/// Reads the head of the record that the checkpoint names, and its first lanes.
+pub async fn open(worker: &Arc<SubscriptionWorker>) {
+    let load = async {
+        let mut keeper = Keeper::new(worker).await;
+        for _ in 0..OPENING_ROUNDS {
+            keeper.load(Rows::Needed).await?;
+        }
+        Some(())
+    };
+    // The task continues after a failure.
+    let _ = timeout(FLUSH_TIMEOUT, Box::pin(load)).await;
+}
+
+/// Writes whatever a restart would lose.
+pub async fn flush(worker: &Arc<SubscriptionWorker>) {
+    if worker.lock().uncounted() != (0, 0) {
+        worker.update(WorkerState::report_uncounted);
+    }
+    let has_changes = || {
+        let state = worker.lock();
+        !state.checkpoint.is_detached() && state.delivery.needs(Need::Write)
+    };
+    worker.lock().handle(Event::Review { wall_ms: worker.context.store.now().latest_ms });
+    if !has_changes() {
+        return;
+    }
+    let write = async {
+        let mut keeper = Keeper::new(worker).await;
+        // The first write may only repeat one that has failed.
+        let mut is_first = true;
+        while has_changes() {
+            while worker.lock().delivery.needs(Need::Lookup) {
+                keeper.load(Rows::Needed).await?;
+            }
+            if keeper.write(Occasion::Final).await? < LARGE_WRITE && !std::mem::take(&mut is_first) {
+                break;
+            }
+        }
+        Some(())
+    };
+    // Without the write, a restart repeats what a crash would.
+    let _ = timeout(FLUSH_TIMEOUT, Box::pin(write)).await;
+}
+
+/// The methods return `None` after a failure, which they have dealt with.
+impl<'a> Keeper<'a> {
+    pub async fn new(worker: &'a Arc<SubscriptionWorker>) -> Self {
+        Self { worker, handle: worker.waits.record.lock().await }
+    }
+
+    /// Runs one round of scans for these rows, after opening the record if that has not happened yet.
+    pub async fn load(&mut self, rows: Rows<'_>) -> Option<()> {
+        let is_opening = matches!(self.worker.lock().delivery.report().phase, Phase::Opening { .. });
+        for _ in 0..=u8::from(is_opening) {
+            let action = self.worker.lock().poll(Demand::Scan(rows));
+            let Some(Action::Scan(queries)) = action else { break };
+            // Each `scan` ends with an update, which sends the messages that were waiting for the lookups.
+            let (lookups, others) = queries.split_at(queries.partition_point(Query::is_lookup));
+            self.scan(lookups).await?;
+            self.scan(others).await?;
+        }
+        Some(())
+    }
+
+    pub async fn scan(&mut self, queries: &[Query]) -> Option<()> {
+        if queries.is_empty() {
+            return Some(());
+        }
+        let worker = self.worker;
+        let context = &worker.context;
+        let apply = |query: &Query, rows: &[_]| {
+            // Only the head needs the time.
+            let wall_ms = if query.is_head() { context.store.now().earliest_ms } else { 0 };
+            let mut state = worker.lock();
+            let losses = state.handle(Event::Scanned { query, rows, wall_ms });
+            if query.is_head() {
+                state.reading.restart();
+                reconcile_with_log(worker, &mut state);
+            }
+            if losses.is_record_missing {
+                record_loss::report_restart(context, worker.partition(), "it was deleted, or a later release has written it");
+            }
+            losses.damage.map_or(Ok(()), Err)
+        };
+        let result = self.handle.get_or_insert_default().scan(&context.records, worker.partition(), queries, apply).await;
+        self.conclude(result, "read", |keeping| &mut keeping.scan_failure).await
+    }
+
+    /// Adds what only the record has. A failure leaves the census incomplete, and is dealt with when delivery meets it.
+    pub async fn complete(&mut self, census: &mut Census) {
+        while let Some(query) = census.next_scan() {
+            if self.peek(query).await.is_none_or(|rows| census.add(&rows).is_err()) {
+                return;
+            }
+        }
+    }
+
+    /// Reads rows without loading them. A failure is dealt with when delivery meets it.
+    pub async fn peek(&mut self, query: Query) -> Option<Vec<Row>> {
+        let found = Mutex::new(Vec::new());
+        let keep = |_: &Query, rows: &[Row]| {
+            found.lock().extend_from_slice(rows);
+            Ok(())
+        };
+        self.handle
+            .get_or_insert_default()
+            .scan(&self.worker.context.records, self.worker.partition(), &[query], keep)
+            .await
+            .ok()?;
+        Some(found.into_inner())
+    }
+
+    /// Loads the lanes of up to [`PAGE_JOBS`] ascending messages, after making room for them.
+    pub async fn load_holders(&mut self, messages: &[StoredMessage<'_>]) -> Option<()> {
+        if self.worker.lock().delivery.needs(Need::Eviction) {
+            self.write(Occasion::Memory).await?;
+        }
+        self.load(Rows::Among(messages)).await?;
+        self.load(Rows::Holding(messages)).await
+    }
+
+    /// Runs a scan for the workload. A failure is dealt with when delivery meets it.
+    pub async fn count(&mut self, query: Query) -> Option<()> {
+        let worker = self.worker;
+        let add = |query: &Query, rows: &[_]| worker.lock().delivery.cache_workload(query, rows);
+        self.handle.get_or_insert_default().scan(&worker.context.records, worker.partition(), &[query], add).await.ok()
+    }
+
+    /// Returns the number of changes.
+    pub async fn write(&mut self, occasion: Occasion) -> Option<usize> {
+        let worker = self.worker;
+        let context = &worker.context;
+        let action = {
+            let mut state = worker.lock();
+            state.keeping.write_at = None;
+            state.poll(Demand::Write { occasion, subscriber: &context.reporter.name, wall_ms: context.store.now().latest_ms })
+        };
+        let mut result = Ok(());
+        let mut changes = 0;
+        if let Some(Action::Write(write)) = action {
+            changes = write.changes.len();
+            context.reporter.calls.store().await;
+            result = self.handle.get_or_insert_default().write(&context.records, worker.partition(), &write).await;
+            worker.lock().handle(Event::Written { token: write.token, occasion, is_stored: result.is_ok() });
+        }
+        self.conclude(result, "written", |keeping| &mut keeping.write_failure).await?;
+        Some(changes)
+    }
+
+    async fn conclude(
+        &self,
+        result: Result<(), RecordError>,
+        verb: &str,
+        slot: fn(&mut Keeping) -> &mut Option<Box<RecordFault>>,
+    ) -> Option<()> {
+        let worker = self.worker;
+        let Reporter { queue, name: subscriber, .. } = &*worker.context.reporter;
+        let partition = worker.partition();
+        let error = match result {
+            Ok(()) => {
+                worker.update(|state| *slot(&mut state.keeping) = None);
+                return Some(());
+            }
+            // A worker that has everything in memory goes on, and writes its record again once the table has been replaced.
+            Err(RecordError::Damaged(reason)) if worker.lock().depends_on_table() => {
+                Box::pin(record_loss::stop(worker, reason)).await;
+                return None;
+            }
+            Err(error) => error,
+        };
+        worker.update(|state| {
+            let earlier = slot(&mut state.keeping).take();
+            if matches!(error, RecordError::Lost) {
+                state.reading.restart();
+                if state.depends_on_table() {
+                    record_loss::report_restart(&worker.context, partition, &error.to_string());
+                } else {
+                    reconcile_with_log(worker, state);
+                }
+                state.handle(Event::RecordLost);
+                return;
+            }
+            // `NotHeld` is a normal part of a handover.
+            if earlier.is_none() && !matches!(error, RecordError::Unavailable(StoreError::NotHeld { .. } | StoreError::Closed)) {
+                tracing::warn!(
+                    queue,
+                    subscriber,
+                    partition,
+                    event = "record_unavailable",
+                    "the record of waiting messages cannot be {verb}: {error}"
+                );
+            }
+            let mut reason = format!("cannot be {verb}: {error}");
+            if matches!(error, RecordError::Damaged(_)) {
+                reason.push_str(
+                    "; do not restart before every stopped partition of the queue has had its seek, which replaces the table",
+                );
+            }
+            *slot(&mut state.keeping) = Some(Box::new(RecordFault { retry_at: Instant::now() + RETRY_DELAY, reason }));
+        });
+        None
+    }
+}
+
+/// The log can be older than the record, after a restore or a power failure with `--durability async`.
+fn reconcile_with_log(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
+    let store = &worker.context.store;
+    let end = state.delivery.report().read_position;
+    // Errors mean that the partition is no longer ours.
+    let is_older = |log: Committed| log.last < Some(end.id) || end.number.is_some_and(|number| number > log.next_number);
+    if state.delivery.report().token.is_some() && store.committed(worker.partition()).is_ok_and(is_older) {
+        state.handle(Event::Renumbered(None));
+        state.rescan(worker.context.filter(), true);
+    }
+    let _ = store.raise_ids(worker.partition(), end.id);
+}

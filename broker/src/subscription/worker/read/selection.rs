@@ -1,0 +1,46 @@
+//! Stores with the checkpoint of a filtered worker that has fallen behind which of the next messages are its own. After a restart or a
+//! failover, everything that had expired since its position would otherwise count as its loss.
+
+use std::sync::Arc;
+
+use hqueue_delivery::Position;
+use hqueue_metadata::{Checkpoint, Selection};
+
+use crate::subscription::worker::subscription_worker::SubscriptionWorker;
+
+/// A worker at a newer message is keeping up, and has nothing to store.
+const BEHIND_MS: i64 = 1000;
+
+/// `first_stored` is the running number of the first stored message after `read`.
+pub fn renew(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) {
+    if worker.context.store.now().latest_ms.saturating_sub(read.id.timestamp) < BEHIND_MS {
+        return;
+    }
+    let filter = worker.filter();
+    let Some(next) = read.number.and_then(|number| worker.guide().selection(&filter, read.id.successor(), number)) else {
+        return;
+    };
+    let mut stored = worker.selection.lock();
+    let end = stored.as_ref().filter(|stored| stored.is_for(filter.fingerprint())).map(|stored| stored.end());
+    let end = end.max(read.number).unwrap_or(0);
+    // Renewing it only once that doubles its reach takes about two writes per TTL.
+    if next.end().saturating_sub(end) <= end.saturating_sub(first_stored) {
+        return;
+    }
+    *stored = Some(Arc::new(next));
+    drop(stored);
+    let mut state = worker.lock();
+    if end < first_stored {
+        state.checkpoint.touch();
+    } else {
+        state.checkpoint.touch_lazily();
+    }
+    worker.queue_checkpoint(&mut state);
+}
+
+/// What to store with this checkpoint. A selection that it has passed is dropped.
+pub fn to_store(worker: &SubscriptionWorker, checkpoint: Checkpoint) -> Option<Selection> {
+    let mut stored = worker.selection.lock();
+    stored.take_if(|stored| checkpoint.number >= Some(stored.end()));
+    stored.as_deref().cloned()
+}
