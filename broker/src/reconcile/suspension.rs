@@ -109,7 +109,11 @@ async fn end_if_outdated(
     Ok(())
 }
 
-async fn is_current(metadata: &MetadataStore, subscription: &Subscription, worker: &SubscriptionWorker) -> Result<bool, Refusal> {
+async fn is_current(
+    metadata: &MetadataStore,
+    subscription: &Subscription,
+    worker: &Arc<SubscriptionWorker>,
+) -> Result<bool, Refusal> {
     let reporter = subscription.reporter();
     let path = paths::checkpoint(&reporter.queue, worker.partition(), &reporter.name);
     let Some(node) = metadata.coordinator().get(&path).await? else { return Ok(false) };

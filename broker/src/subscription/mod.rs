@@ -99,6 +99,6 @@ pub use transport::{
 pub use trend::Trend;
 pub use worker::{
     Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SeekPlan, Selected, SkippedKey,
-    SubscriptionWorker, TaskWorkload, Unfinished, Uninterrupted, Unreplayable, Unskippable, Workload, expiry_losses as expiry, forecast, lag,
-    list_jobs, prepare_workload,
+    SubscriptionWorker, TaskWorkload, Unfinished, Uninterrupted, Unreplayable, Unskippable, Workload, expiry_losses as expiry,
+    forecast, lag, list_jobs, prepare_workload,
 };

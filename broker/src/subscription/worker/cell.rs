@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::account::Account;
 use super::context::WorkerContext;
+use super::read::Reading;
 use super::state::WorkerState;
 use crate::memory::{Charge, Size};
 use crate::subscription::checkpoint::{CheckpointState, Past};
@@ -74,8 +75,8 @@ impl StateCell {
         last: Option<MessageId>,
         last_resume: i64,
     ) -> Self {
-        let awake = Some(awaken(&context, partition, checkpoint, progress, last, last_resume));
         let resting = Resting { checkpoint: CheckpointState::new(checkpoint, None), is_closed: false, epoch: 0, last_resume };
+        let awake = Some(awaken(&context, partition, &resting, progress, last));
         Self { context, partition, slot: Mutex::new(Slot { awake, resting, woken: None }) }
     }
 
@@ -83,11 +84,11 @@ impl StateCell {
         let mut slot = self.slot.lock();
         let awake = slot.awake.take().unwrap_or_else(|| {
             let resting = &mut slot.resting;
-            let checkpoint = resting.checkpoint.current();
-            let mut awake = awaken(&self.context, self.partition, checkpoint, Progress::default(), None, resting.last_resume);
+            let mut awake = awaken(&self.context, self.partition, resting, Progress::default(), None);
             std::mem::swap(&mut awake.state.checkpoint, &mut resting.checkpoint);
-            awake.state.is_closed = resting.is_closed;
-            awake.state.reading.epoch = resting.epoch;
+            if resting.is_closed {
+                awake.state.close();
+            }
             awake
         });
         StateGuard { slot, awake: Some(awake) }
@@ -109,11 +110,11 @@ impl StateCell {
 fn awaken(
     context: &Arc<WorkerContext>,
     partition: i16,
-    checkpoint: Checkpoint,
+    resting: &Resting,
     progress: Progress,
     last: Option<MessageId>,
-    last_resume: i64,
 ) -> Box<Awake> {
+    let checkpoint = resting.checkpoint.current();
     let filter = context.filter();
     let can_dead_letter = context.can_dead_letter();
     let mut past = Past { discards: progress.discards, replayed: progress.replayed };
@@ -124,7 +125,7 @@ fn awaken(
         progress,
         last,
         filter: filter.fingerprint(),
-        last_resume,
+        last_resume: resting.last_resume,
         can_dead_letter,
         parallelism: context.parallelism(),
         endpoints: context.endpoint_ids.lock().clone(),
@@ -141,7 +142,8 @@ fn awaken(
     // A worker without a filter never rests, so its subscriber is charged for this all the time.
     memory.set(if filter.is_selective() { Size::WORKER_STATE } else { Size::default() });
     let account = Account::new(Arc::clone(context), partition);
-    let mut state = WorkerState::new(delivery, account, checkpoint, filter, Lookahead::new(Arc::clone(&context.lookahead)));
+    let reading = Reading::new(filter, resting.epoch);
+    let mut state = WorkerState::new(delivery, account, checkpoint, reading, Lookahead::new(Arc::clone(&context.lookahead)));
     state.checkpoint.set_past(past);
     Box::new(Awake { state, is_busy: false, _memory: memory })
 }
@@ -149,7 +151,7 @@ fn awaken(
 impl StateGuard<'_> {
     /// Notes that a commit has woken the worker.
     pub(super) fn note_wakeup(&mut self) {
-        if let Some(awake) = self.awake.as_mut().filter(|awake| awake.state.reading.filter.is_selective()) {
+        if let Some(awake) = self.awake.as_mut().filter(|awake| awake.state.reading.filter().is_selective()) {
             let now = Instant::now();
             awake.is_busy = self.slot.woken.replace(now).is_some_and(|woken| now < woken + BUSY_INTERVAL);
         }
@@ -165,8 +167,8 @@ impl Drop for StateGuard<'_> {
         }
         let resting = &mut self.slot.resting;
         std::mem::swap(&mut awake.state.checkpoint, &mut resting.checkpoint);
-        resting.is_closed = awake.state.is_closed;
-        resting.epoch = awake.state.reading.epoch + 1;
+        resting.is_closed = awake.state.is_closed();
+        resting.epoch = awake.state.reading.epoch() + 1;
         resting.last_resume = awake.state.delivery.report().last_resume;
     }
 }

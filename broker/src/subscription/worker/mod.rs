@@ -1,17 +1,25 @@
-//! Connects each partition's `Delivery` state machine to the store, the endpoints, timers and the checkpoint updater.
+//! The `SubscriptionWorker`, which delivers one partition to one subscriber.
 //!
-//! | Action | Carried out by |
+//! The state machine `Delivery` decides what to send, retry or give up. The worker connects it to the store, the endpoints and time. All
+//! its state is behind one lock, which is never held across I/O. Every change goes through `SubscriptionWorker::update`, which then starts
+//! whatever the new state calls for, so no wakeup can be lost. A worker that has nothing to do has no task.
+//!
+//! For example, a put wakes the worker, and `schedule` adds it to an endpoint's ready queue. A sender with a free slot takes its `turn`,
+//! which reads the message and starts a call. The reply comes back through `source`. `account` counts the message and notes it in the
+//! history, and the checkpoint moves past it.
+//!
+//! | Folder | Subject |
 //! |---|---|
-//! | `Read`, `Reload`, `Regroup` | `reader`, in a sender's turn or in the task of `ahead` or `give_up` |
-//! | `Send` | The endpoint's sender, which reports back through `source` |
-//! | `Recover` | `recovery` |
-//! | The reads of a claim | `claims` |
-//! | `Scan`, `Write` | `keeper` |
-//! | `Swept` | `sweeper` |
-//! | `StoreLetters` | `dead_letter` |
-//! | `RemoveLetters` | `removal` |
+//! | `read` | Reading messages from the store, and changing the filter |
+//! | `progress` | The checkpoint and the record of waiting messages; seeks and pull consumers |
+//! | `takeover` | Jobs and results from the partition's former owner |
+//! | `dead_letters` | Storing and removing dead letters |
+//! | `expiry` | Messages that are too old or have been deleted |
+//! | `commands` | Skipping, resuming, redriving and listing messages |
+//! | `backlog` | The lag, and its ready, running and waiting parts |
 //!
-//! Whatever ends a message, `account` counts it and notes it in the history.
+//! Each folder's `mod.rs` has its part of the `state`, whose fields are private to that folder. `cell` frees the state of an idle worker,
+//! `context` is what the workers of a subscription share, and `summary` describes a worker for `status` and `explain`.
 
 mod account;
 mod backlog;
@@ -24,27 +32,31 @@ mod dead_letters;
 mod expiry;
 mod progress;
 mod read;
+mod schedule;
 mod source;
 mod state;
 mod subscription_worker;
+mod summary;
 mod takeover;
-mod timers;
 mod turn;
 
 pub use backlog::forecast;
 pub use backlog::lag;
 pub use backlog::task_load::TaskWorkload;
 pub use backlog::workload::{Workload, prepare_workload};
-pub use commands::by_message::{Commands, KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, SkippedKey, Unskippable};
+pub use commands::Commands;
+pub use commands::by_message::{KeyUnskippable, SkippedKey, Unskippable};
 pub use commands::by_task::Selected;
 pub use commands::interrupt::{Interrupted, Uninterrupted};
 pub use commands::jobs::list_jobs;
+pub use commands::redrive::{NO_ANSWER, REDELIVERY_PATIENCE};
 pub use commands::unfinished::{SeekPlan, Unfinished};
 pub use context::{Retention, WorkerContext};
 pub use dead_letters::gate::LetterGate;
 pub use expiry::losses as expiry_losses;
 pub use progress::RecordDamage;
 pub use progress::pull_cursor::PullCursor;
-pub use read::skipped::apply_filter;
-pub use state::Summary;
-pub use subscription_worker::{SubscriptionWorker, Unreplayable};
+pub use progress::seek::Unreplayable;
+pub use read::filter_change::apply_filter;
+pub use subscription_worker::SubscriptionWorker;
+pub use summary::Summary;

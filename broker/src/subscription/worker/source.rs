@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_delivery::{Capacity, Event, Failure, HoldEvent, MessageState, Need, Reply, TaskPolicy, Unadopted};
+use hqueue_delivery::{Capacity, Event, Failure, HoldEvent, MessageState, Reply, TaskPolicy, Unadopted};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
-use super::account::{CallReport, Circumstances, is_attempt};
+use super::account::{self, CallReport, Circumstances};
+use super::dead_letters::writer;
 use super::read::reader::BatchReader;
-use super::state::Turn;
 use super::subscription_worker::SubscriptionWorker;
 use super::takeover::adoption::adopt;
+use super::takeover::call_results;
 use super::turn::take_turn;
 use crate::subscription::endpoint::{Batch, NoBatch, Slot, Source};
 use crate::subscription::flow::TransitPermit;
@@ -35,19 +36,19 @@ impl Source for SubscriptionWorker {
     }
 
     fn end_turn(self: Arc<Self>) {
-        self.update(|state| state.turn = Turn::Idle);
+        self.update(|state| state.scheduling.end_turn());
     }
 
     fn cancel(self: Arc<Self>, batch: Batch) {
         self.update(|state| {
             state.end_call(batch.call);
             state.handle(unsent(&batch, Reply::Inconclusive));
-            state.turn = Turn::Queued;
+            state.scheduling.repeat_turn();
         });
     }
 
     fn note_rate_limit(&self, wait: Duration) {
-        self.lock().timers.rate_limited_until = Some(Instant::now() + wait);
+        self.lock().scheduling.set_rate_limit(Some(Instant::now() + wait));
     }
 
     fn keep_apart(self: Arc<Self>, batch: Batch) {
@@ -70,7 +71,7 @@ impl Source for SubscriptionWorker {
         let Some(&[last, next]) = ids.get((count as usize).saturating_sub(1)..=count as usize) else { return };
         self.update(|state| {
             let mut report = None;
-            if let Some(rest) = state.calls.get_mut(call) {
+            if let Some(rest) = state.call_mut(call) {
                 let ended = Call::ended(InFlightCall { last, ..rest.clone() }, outcome, true, ids, exchange);
                 report = Some(CallReport { call: ended, outcome, accepted, tally, is_partial: true, is_one_by_one: false });
                 rest.first = next;
@@ -78,13 +79,13 @@ impl Source for SubscriptionWorker {
                 rest.messages -= count;
                 rest.began = Moment::now();
             }
-            if let Some(results) = state.results_for(call) {
+            if let Some(results) = call_results::for_next_owner(state, call) {
                 results.add(ids, 0, Reply::First(count), "");
             }
             state.handle_with(Event::Acknowledged { call, count }, Circumstances::Call(&mut report));
         });
         if batch.is_redelivery {
-            self.waits.has_results.notify_waiters();
+            self.command_signal.notify();
         }
         batch.skip(count);
     }
@@ -94,7 +95,7 @@ impl Source for SubscriptionWorker {
         let ids = batch.free_bodies();
         let Some(&last) = ids.get((count as usize).saturating_sub(1)) else { return };
         self.update(|state| {
-            if let Some(kept) = state.calls.get_mut(call) {
+            if let Some(kept) = state.call_mut(call) {
                 kept.last = last;
                 kept.messages = count;
             }
@@ -123,17 +124,17 @@ impl Source for SubscriptionWorker {
     fn is_behind_another(&self, job: &NamedJob) -> bool {
         let state = self.lock();
         let report = state.delivery.report();
-        let is_waiting = |id: &MessageId| *id > report.checkpoint.id && !state.calls.values().any(|call| call.carries(*id));
+        let is_waiting = |id: &MessageId| *id > report.checkpoint.id && !state.calls().values().any(|call| call.carries(*id));
         report.phase.reads() && !state.delivery.details().is_cramped() && job.ids.first().is_some_and(is_waiting)
     }
 
     fn is_interrupted(&self, batch: &Batch) -> bool {
-        self.lock().letters.cancellations.includes(batch.call)
+        self.lock().commands.interrupts(batch.call)
     }
 
     fn is_obsolete(&self, batch: &Batch) -> bool {
         let state = self.lock();
-        state.is_closed || (!batch.is_redelivery && batch.call <= state.delivery.report().obsolete_to)
+        state.is_closed() || (!batch.is_redelivery && batch.call <= state.delivery.report().obsolete_to)
     }
 
     fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) -> bool {
@@ -163,7 +164,7 @@ impl Source for SubscriptionWorker {
             reporter.note_error(error);
         }
         let error = outcome.error().unwrap_or_default();
-        let is_attempt = is_attempt(reply) || (is_redelivery && matches!(reply, Reply::Failed(_)));
+        let is_attempt = account::is_attempt(reply) || (is_redelivery && matches!(reply, Reply::Failed(_)));
         let is_one_by_one = exchange.single_began.is_some() || is_exact;
         // If the messages were handled one by one, those after the one that is to blame have not been tried.
         let is_blamed = matches!(reply, Reply::Failed(_)) && (is_attempt || matches!(outcome, Outcome::Failed(_)));
@@ -173,14 +174,16 @@ impl Source for SubscriptionWorker {
                 state.handle(Event::Kept { call, count: 1 });
             }
             // The next owner does not know the policy by which a task's failure counts.
-            if let Some(results) = state.results_for(call).filter(|_| task.is_none() || !matches!(reply, Reply::Failed(_))) {
+            if let Some(results) =
+                call_results::for_next_owner(state, call).filter(|_| task.is_none() || !matches!(reply, Reply::Failed(_)))
+            {
                 let attempts = batch.attempts;
                 let ids = if is_rest_untried { std::slice::from_ref(&first) } else { batch.free_bodies() };
                 results.add(ids, attempts, reply, error);
             }
             let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
             if *outcome == Outcome::Moved {
-                state.timers.released = Some(Instant::now());
+                state.takeover.on_job_released();
                 state.handle(Event::Hold(HoldEvent::Released(call)));
             } else if is_in_doubt {
                 state.handle(Event::Hold(HoldEvent::InDoubt(call)));
@@ -189,29 +192,29 @@ impl Source for SubscriptionWorker {
             let is_one_by_one = is_one_by_one || task.is_some();
             let tally = &mut batch.tally;
             let mut report = ended.map(|call| CallReport { call, outcome, accepted, tally, is_partial: false, is_one_by_one });
-            state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
+            state.note_consumed(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
             let event = Event::Completed { call, reply, error, time_left, task: task.unwrap_or_default() };
             state.handle_with(event, Circumstances::Call(&mut report));
             if matches!(reply, Reply::Failed(failure) if failure.is_spared) {
-                state.timers.review_give_up();
+                state.expiry.review_give_up();
             }
             let has_failed = is_attempt && !is_redelivery && matches!(reply, Reply::Failed(_) | Reply::Rejected);
             let after = if has_failed { state.delivery.details().state_of(first) } else { None };
-            let is_dead = after == Some(MessageState::DeadLettering) && reply != Reply::Rejected && !state.is_closed;
+            let is_dead = after == Some(MessageState::DeadLettering) && reply != Reply::Rejected && !state.is_closed();
             let is_blocked = after == Some(MessageState::Blocked);
-            if after == Some(MessageState::DeadLettering) {
-                state.letters.traces.extend(reporter.calls.hold_trace(partition, first).map(|trace| (first, trace)));
+            if after == Some(MessageState::DeadLettering)
+                && let Some(trace) = reporter.calls.hold_trace(partition, first)
+            {
+                state.letters.keep_trace(first, trace);
             }
-            if state.letters.are_delayed && state.delivery.needs(Need::Letters) {
-                state.delay_letters();
-            }
+            writer::extend_delay(state);
             if is_redelivery && matches!(outcome, Outcome::Gone(_) | Outcome::Unsent(_) | Outcome::Moved) {
                 state.handle(Event::OffersRefused(outcome.error().unwrap_or("the partition is moving to another broker")));
             }
             (is_dead, is_blocked)
         });
         if is_redelivery {
-            self.waits.has_results.notify_waiters();
+            self.command_signal.notify();
         }
         if is_blocked {
             self.context.report_blocked(partition, first, error);
@@ -221,7 +224,7 @@ impl Source for SubscriptionWorker {
 
     fn is_pending(&self, id: MessageId) -> bool {
         let state = self.lock();
-        state.is_closed || state.delivery.details().state_of(id).is_some_and(|state| state != MessageState::DeadLettering)
+        state.is_closed() || state.delivery.details().state_of(id).is_some_and(|state| state != MessageState::DeadLettering)
     }
 
     fn holds_up_others(&self, id: MessageId) -> bool {
@@ -244,7 +247,7 @@ impl Source for SubscriptionWorker {
         self.update(|state| {
             if matches!(event, Event::Recovered(_)) {
                 // A task that is still failing may now be failing alone.
-                state.timers.review_give_up();
+                state.expiry.review_give_up();
             }
             state.handle(event);
         });

@@ -10,7 +10,7 @@ use super::expiry::age_limit::is_doubted;
 use super::expiry::log_start;
 use super::expiry::stale::StaleJobs;
 use super::read::reader::BatchReader;
-use super::state::{Turn, WorkerState};
+use super::state::WorkerState;
 use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::endpoint::{Batch, NoBatch, Slot};
 use crate::subscription::flow::TransitPermit;
@@ -49,7 +49,7 @@ pub(super) async fn take_turn(worker: &Arc<SubscriptionWorker>, slot: Slot, memo
                     return Ok(batch);
                 }
                 Action::Reload(..) if progress.has_reloaded => return Err(NoBatch::Passed),
-                action => (action, state.reading.epoch),
+                action => (action, state.reading.epoch()),
             }
         };
         progress.has_read |= matches!(action, Action::Read(_));
@@ -66,14 +66,14 @@ impl Progress {
     fn next_action(&mut self, worker: &SubscriptionWorker, state: &mut WorkerState, slot: &Slot) -> Result<Action, NoBatch> {
         let context = &worker.context;
         let now = Instant::now();
-        state.turn = Turn::Running;
-        state.timers.suspended_until = None;
-        if state.is_closed || !context.gate.is_open(worker.partition()) {
+        state.scheduling.begin_turn();
+        state.reading.end_backoff();
+        if state.is_closed() || !context.gate.is_open(worker.partition()) {
             return Err(NoBatch::Passed);
         }
         state.tick(now);
         let capacity = slot.capacity;
-        let can_read = !self.has_read && state.can_read(now);
+        let can_read = !self.has_read && state.reading.can_read(now);
         if !self.is_decided {
             match state.poll_at(Demand::Look { capacity, can_read }, now) {
                 Some(Action::Reload(..)) if self.has_reloaded => {}
@@ -96,7 +96,7 @@ impl Progress {
 
 fn decide(worker: &SubscriptionWorker, state: &mut WorkerState, slot: &Slot, now: Instant) -> Result<Option<Grant>, NoBatch> {
     let Some(bid) = state.delivery.bid(false) else { return Ok(None) };
-    state.has_bid = true;
+    state.scheduling.note_bid();
     match worker.context.group().shares.decide(worker.partition(), bid, slot.tasks.as_deref(), slot.free, now) {
         Decision::Call(grant) => Ok(grant),
         Decision::Await(other) => Err(NoBatch::Awaits(other)),

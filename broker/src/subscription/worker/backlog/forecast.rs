@@ -25,9 +25,9 @@ pub async fn of_waiting(worker: &Arc<SubscriptionWorker>, oldest_stored: Option<
     let gone = Box::pin(Unfinished::count_below(worker, start.below)).await;
     let mut state = worker.lock();
     // The messages in calls may still be consumed.
-    let calls = state.calls.values().filter(|call| !call.is_redelivery && call.first < start.below);
+    let calls = state.calls().values().filter(|call| !call.is_redelivery && call.first < start.below);
     let total = counted + gone.saturating_sub(calls.map(|call| u64::from(call.messages)).sum());
-    if state.reading.epoch == epoch {
+    if state.reading.epoch() == epoch {
         state.note_uncounted(|uncounted| uncounted.waiting = Some((start.below, total)));
     }
 }

@@ -4,9 +4,17 @@ use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::{Backlog, Count, StoreError};
+use parking_lot::Mutex;
 
 use crate::partition::{MessageScanner, Shortcut, Tally, count_between};
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
+
+/// A count of the backlog, with the start, first running number and filter fingerprint for which it is valid.
+type KeyedTally = ((MessageId, u64, u64), Tally);
+
+/// The latest count for a filter with conditions. The next one continues it.
+#[derive(Debug, Default)]
+pub struct LastTally(Mutex<Option<Box<KeyedTally>>>);
 
 /// The unfinished messages that a worker has read, which are at least part of its backlog.
 pub fn known_backlog(worker: &SubscriptionWorker) -> Backlog {
@@ -30,14 +38,14 @@ pub async fn tally_backlog(
     let from = worker.checkpoint().id.successor();
     let filter = worker.filter();
     let key = if filter.hides_messages() { None } else { first_number.map(|number| (from, number, filter.fingerprint())) };
-    let earlier = worker.tally.lock().as_deref().copied().filter(|(earlier, _)| Some(*earlier) == key);
+    let earlier = worker.tally.0.lock().as_deref().copied().filter(|(earlier, _)| Some(*earlier) == key);
     let mut tally = earlier.map_or(Tally::starting_at(from), |(_, tally)| tally);
     // A map knows nothing of removed dead letters.
     let shortcut =
         (!filter.hides_messages()).then(|| Shortcut { guide: worker.guide(), first_stored: first_number.unwrap_or(0) });
     let store = &*worker.context.store;
     let mut backlog = tally.extend(store, worker.partition(), &filter, shortcut.as_ref(), MessageId::MAX, max_inspected).await?;
-    *worker.tally.lock() = if worker.is_resting() { None } else { key.map(|key| Box::new((key, tally))) };
+    *worker.tally.0.lock() = if worker.is_resting() { None } else { key.map(|key| Box::new((key, tally))) };
     // A key with a backlog keeps the checkpoint far behind, but delivery has already counted what it has read since.
     if !backlog.count.exact {
         let report = worker.report();

@@ -1,8 +1,56 @@
-//! The figures of the backlog.
+//! Counts a partition's backlog for `status` and the metrics.
 
 pub mod forecast;
 pub mod lag;
-pub mod task_counts;
+mod task_counts;
 pub mod task_load;
 pub mod uncounted;
 pub mod workload;
+
+use hqueue_delivery::{Delivery, Ending, Event, How};
+
+use self::task_counts::TaskCounts;
+use super::account::Circumstances;
+use super::read::Reading;
+
+#[derive(Debug, Default)]
+pub struct Counting {
+    /// Kept from a report until nothing is unfinished.
+    task_counts: Option<Box<TaskCounts>>,
+    /// A task is counting the messages in the record that are due.
+    is_counting_due: bool,
+    /// A task is counting the jobs by task.
+    is_counting_tasks: bool,
+}
+
+impl Counting {
+    pub const fn can_rest(&self) -> bool {
+        !self.is_counting_due && !self.is_counting_tasks
+    }
+
+    #[inline]
+    pub fn observe(&mut self, event: &Event<'_>) {
+        let Some(counts) = &mut self.task_counts else { return };
+        match event {
+            Event::Read(chunk) => counts.on_read(&chunk.slices, chunk.end.id),
+            Event::Removed(start) => counts.forget_unread(start.unread.map_or(0, |unread| unread.messages)),
+            Event::Seek(..) | Event::Replay(_) | Event::Rescan { .. } | Event::RecordLost => self.task_counts = None,
+            _ => {}
+        }
+    }
+
+    #[inline]
+    pub fn on_ending(&mut self, ending: &Ending, circumstances: &Circumstances<'_, '_>, delivery: &Delivery, reading: &Reading) {
+        let Some(counts) = &mut self.task_counts else { return };
+        match (ending.how, circumstances) {
+            _ if delivery.report().checkpoint.id >= counts.counted_to() && !reading.is_behind() => self.task_counts = None,
+            (How::Stale(_, task), _) | (How::Dead, &Circumstances::Letter(_, task)) => counts.remove(task, ending.messages),
+            (How::Consumed, Circumstances::Call(Some(report))) => {
+                for (task, jobs) in report.tally.next_topics(u32::try_from(ending.messages).unwrap_or(u32::MAX)) {
+                    counts.remove(task, jobs.into());
+                }
+            }
+            _ => {}
+        }
+    }
+}

@@ -15,7 +15,7 @@ use crate::subscription::report::MAX_TASK_ROWS;
 use crate::time::Moment;
 
 #[derive(Clone, Debug)]
-pub struct TaskTotal {
+pub(super) struct TaskTotal {
     /// `None` for the tasks that have no row.
     pub(super) topic: Option<Arc<Topic>>,
     pub(super) unfinished: u64,
@@ -27,7 +27,7 @@ pub struct TaskTotal {
 const REST_FACTOR: u32 = 50;
 
 #[derive(Debug)]
-pub struct TaskCounts {
+pub(super) struct TaskCounts {
     tasks: BTreeMap<Option<TopicId>, Row>,
     counted_to: MessageId,
     /// The counted jobs that delivery has not read.
@@ -62,7 +62,7 @@ impl TaskCounts {
         }
     }
 
-    pub const fn counted_to(&self) -> MessageId {
+    pub(super) const fn counted_to(&self) -> MessageId {
         self.counted_to
     }
 
@@ -120,7 +120,7 @@ impl TaskCounts {
     }
 
     /// The same for a read by delivery.
-    pub fn on_read(&mut self, slices: &[StoredSlice], to: MessageId) {
+    pub(super) fn on_read(&mut self, slices: &[StoredSlice], to: MessageId) {
         self.extend(slices, to);
         self.forget_unread(if to == self.counted_to {
             u64::MAX
@@ -129,7 +129,7 @@ impl TaskCounts {
         });
     }
 
-    pub const fn forget_unread(&mut self, jobs: u64) {
+    pub(super) const fn forget_unread(&mut self, jobs: u64) {
         self.unread = self.unread.saturating_sub(jobs);
     }
 

@@ -54,31 +54,32 @@ pub async fn count(worker: &Arc<SubscriptionWorker>, deadline: Instant) {
     let Ok(Some(last)) = worker.context.store.committed(worker.partition()).map(|committed| committed.last) else { return };
     {
         let mut state = worker.lock();
-        if !state.keeping.is_counting_tasks && (needs_count(&state) || next_uncounted(&state, last).is_some()) {
-            state.keeping.is_counting_tasks = true;
+        if !state.counting.is_counting_tasks && (needs_count(&state) || next_uncounted(&state, last).is_some()) {
+            state.counting.is_counting_tasks = true;
             let counted = Arc::clone(worker);
             worker.context.scope.spawn_until_stop(async move {
                 Box::pin(count_read(&counted)).await;
                 Box::pin(count_unread(&counted, last)).await;
                 let mut state = counted.lock();
-                state.keeping.is_counting_tasks = false;
-                counted.waits.note_change();
+                state.counting.is_counting_tasks = false;
+                counted.note_change();
             });
         }
     }
-    let _ = timeout_at(deadline, worker.until(|state| !state.keeping.is_counting_tasks)).await;
+    let _ = timeout_at(deadline, worker.until(|state| !state.counting.is_counting_tasks)).await;
 }
 
 fn needs_count(state: &WorkerState) -> bool {
     let report = state.delivery.report();
     let is_known = report.phase.uses_record() && state.delivery.details().replays_after().is_none();
-    is_known && state.task_counts.as_ref().is_none_or(|counts| counts.is_outdated(report.unfinished))
+    is_known && state.counting.task_counts.as_ref().is_none_or(|counts| counts.is_outdated(report.unfinished))
 }
 
 fn next_uncounted(state: &WorkerState, last: MessageId) -> Option<MessageId> {
     // A subscriber this fast reaches the messages about as soon, and reading them twice would slow it down.
-    let is_draining = state.delivery.details().is_fast() && !state.calls.is_empty();
-    Some(state.task_counts.as_ref()?.counted_to().successor()).filter(|next| *next <= last && !is_draining && !state.is_closed)
+    let is_draining = state.delivery.details().is_fast() && !state.calls().is_empty();
+    Some(state.counting.task_counts.as_ref()?.counted_to().successor())
+        .filter(|next| *next <= last && !is_draining && !state.is_closed())
 }
 
 /// Returns `None` if the counts were dropped meanwhile. Those that a failure leaves too low are found to be outdated later.
@@ -89,15 +90,15 @@ async fn count_read(worker: &Arc<SubscriptionWorker>) -> Option<()> {
             return Some(());
         }
         let read_to = state.delivery.report().read_position.id;
-        let earlier = state.task_counts.as_deref().and_then(TaskCounts::totals);
-        state.task_counts = Some(Box::new(TaskCounts::new(read_to, earlier)));
+        let earlier = state.counting.task_counts.as_deref().and_then(TaskCounts::totals);
+        state.counting.task_counts = Some(Box::new(TaskCounts::new(read_to, earlier)));
         Inventory::new(worker, &state, vec![Selection::new(None, None, read_to)], Listing::Uncounted)
     };
     while let Some(jobs) = inventory.next().await {
-        worker.lock().task_counts.as_mut()?.add_after(MessageId::MIN, &jobs);
+        worker.lock().counting.task_counts.as_mut()?.add_after(MessageId::MIN, &jobs);
     }
     let mut state = worker.lock();
-    let counts = state.task_counts.as_mut()?;
+    let counts = state.counting.task_counts.as_mut()?;
     for (topic, jobs) in inventory.take_counts() {
         counts.add(&topic.name, jobs, MessageId::MIN);
     }
@@ -109,7 +110,7 @@ async fn count_unread(worker: &Arc<SubscriptionWorker>, last: MessageId) -> Opti
     loop {
         let next = next_uncounted(&worker.lock(), last)?;
         let (jobs, read_to) = read_from(worker, next..=last).await.ok()?;
-        worker.lock().task_counts.as_mut()?.extend(&jobs, read_to);
+        worker.lock().counting.task_counts.as_mut()?.extend(&jobs, read_to);
     }
 }
 

@@ -57,8 +57,8 @@ impl Workload {
             let state = worker.lock();
             let report = state.delivery.report();
             // The counts are dropped when the last job that they cover ends.
-            let is_caught_up = report.phase.reads() && report.token.is_none() && !state.reading.is_behind;
-            let totals = state.task_counts.as_deref().map_or(is_caught_up.then(Vec::new), TaskCounts::totals);
+            let is_caught_up = report.phase.reads() && report.token.is_none() && !state.reading.is_behind();
+            let totals = state.counting.task_counts.as_deref().map_or(is_caught_up.then(Vec::new), TaskCounts::totals);
             (report, state.delivery.details().workload(Instant::now(), Moment::now().0), totals)
         };
         let read_to_ms = report.read_position.id.timestamp;
@@ -122,7 +122,9 @@ pub async fn prepare_workload(worker: &Arc<SubscriptionWorker>, deadline: Instan
 /// Counts the messages in the record that have become due since the last report.
 async fn count_due(worker: &Arc<SubscriptionWorker>, deadline: Instant) {
     let now = Instant::now();
-    if worker.is_resting() || next_scan(worker, now).is_none() || std::mem::replace(&mut worker.lock().keeping.is_counting, true)
+    if worker.is_resting()
+        || next_scan(worker, now).is_none()
+        || std::mem::replace(&mut worker.lock().counting.is_counting_due, true)
     {
         return;
     }
@@ -132,7 +134,7 @@ async fn count_due(worker: &Arc<SubscriptionWorker>, deadline: Instant) {
         while count_page(&counted, now).await.is_some() {
             tokio::task::yield_now().await;
         }
-        counted.lock().keeping.is_counting = false;
+        counted.lock().counting.is_counting_due = false;
         drop(done);
     });
     let _ = timeout_at(deadline, ended).await;
@@ -146,7 +148,7 @@ async fn count_page(worker: &Arc<SubscriptionWorker>, now: Instant) -> Option<()
 
 fn next_scan(worker: &SubscriptionWorker, now: Instant) -> Option<Query> {
     let state = worker.lock();
-    let can_scan = !state.is_closed && state.delivery.report().phase.uses_record();
+    let can_scan = !state.is_closed() && state.delivery.report().phase.uses_record();
     if can_scan { state.delivery.details().workload_scan(now) } else { None }
 }
 

@@ -1,26 +1,18 @@
 //! An operator's commands about single messages and keys of one partition.
 
-use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{Event, KeyPage, Need, Occasion, Rows};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use hqueue_protocol::stored::StoredMessage;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
-use crate::subscription::outcome::{Redelivered, Unaccepted};
+use super::Commands;
 use crate::subscription::report::Standing;
 use crate::subscription::worker::progress::keeper::Keeper;
 use crate::subscription::worker::read::ahead::{self, Unread};
-use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
-/// How long redelivered messages wait for an endpoint that does not answer. It is well below a client's timeout of 30 s.
-pub const REDELIVERY_PATIENCE: Duration = Duration::from_secs(10);
-pub const NO_ANSWER: &str = "the subscriber does not answer";
-/// How long a redrive waits before it is told to ask again about letters that are running or waiting.
-const REDELIVERY_POLL: Duration = Duration::from_secs(1);
 pub(super) const SKIP_WAIT: Duration = Duration::from_secs(8);
 /// Together with the wait for the letters, this stays below a client's timeout of 30 s.
 pub(super) const READ_WAIT: Duration = Duration::from_secs(15);
@@ -69,18 +61,6 @@ pub struct SkippedKey {
     pub remaining: u64,
 }
 
-/// What has become of the messages of an [offer](Commands::offer).
-#[derive(Debug)]
-pub struct Offered {
-    /// The messages that have a result. A failure is reported only once.
-    pub results: Vec<(MessageId, Result<(), Unaccepted>)>,
-    /// The others are in a call, or wait for a time or for their turn at a working endpoint.
-    pub is_moving: bool,
-}
-
-#[derive(Debug)]
-pub struct Commands<'a>(pub &'a Arc<SubscriptionWorker>);
-
 impl Commands<'_> {
     /// The delivery status of a message, for which its lane is loaded.
     pub async fn standing(&self, id: MessageId, message: Option<&StoredMessage<'_>>) -> Standing {
@@ -97,7 +77,7 @@ impl Commands<'_> {
         keeper.load(Rows::Of { ids: expected.as_slice(), message: None }).await;
         let id = worker.update(|state| {
             let id = state.delivery.details().skippable(expected).ok_or(Unskippable::NothingBlocks)?;
-            if state.is_closed {
+            if state.is_closed() {
                 return Err(Unskippable::NothingBlocks);
             } else if !worker.context.can_dead_letter() {
                 return Err(Unskippable::NoDeadLetterQueue);
@@ -105,7 +85,7 @@ impl Commands<'_> {
                 return Err(Unskippable::Other(id));
             }
             state.handle(Event::Skip(id));
-            state.letters.skip = Some(Box::new((id, requester)));
+            state.letters.watch_skip(id, requester);
             Ok(id)
         })?;
         drop(keeper);
@@ -113,7 +93,7 @@ impl Commands<'_> {
             Ok(Ok(result)) => return result.map(|()| id).map_err(Unskippable::NotStored),
             Ok(Err(_)) if self.standing(id, None).await.is_finished => return Err(Unskippable::NothingBlocks),
             Ok(Err(_)) => "another command or a handover came in between",
-            Err(_) if !worker.lock().calls.is_empty() => "it is in a call, and is dead-lettered unless that call consumes it",
+            Err(_) if !worker.lock().calls().is_empty() => "it is in a call, and is dead-lettered unless that call consumes it",
             Err(_) => "the dead-letter queue is slow; the broker keeps trying",
         };
         Err(Unskippable::NotStored(reason.to_owned()))
@@ -126,7 +106,7 @@ impl Commands<'_> {
             return Ok(SkippedKey { messages, remaining: messages });
         }
         let remaining = || self.0.lock().delivery.details().dead_of_key(key);
-        self.wait_until(Instant::now() + SKIP_WAIT, || remaining() == 0).await;
+        self.0.command_signal.wait_until(Instant::now() + SKIP_WAIT, || remaining() == 0).await;
         Ok(SkippedKey { messages, remaining: remaining() })
     }
 
@@ -152,7 +132,7 @@ impl Commands<'_> {
         keeper.load(Rows::Of { ids: &[message.id], message: Some(message) }).await?;
         self.0.update(|state| {
             let is_waiting = state.delivery.details().is_waiting(message.id);
-            if state.is_closed || !(is_waiting || state.delivery.report().phase.reads()) {
+            if state.is_closed() || !(is_waiting || state.delivery.report().phase.reads()) {
                 return None;
             }
             state.handle(Event::ResumeMessage(message.id));
@@ -175,7 +155,7 @@ impl Commands<'_> {
             let mut keeper = Keeper::new(self.0).await;
             keeper.load(Rows::Key(page)).await?;
             let backlog = self.0.update(|state| {
-                if state.is_closed || !state.delivery.report().phase.reads() {
+                if state.is_closed() || !state.delivery.report().phase.reads() {
                     return None;
                 }
                 let backlog = state.delivery.details().key(page);
@@ -200,90 +180,4 @@ impl Commands<'_> {
     pub fn passed(&self) -> MessageId {
         self.0.lock().delivery.filter_boundary()
     }
-
-    /// Has these dead letters sent once more, and waits up to `wait` for all results. Those without one have to be offered again within a
-    /// few seconds. `withdraws` gives up those that are not in a call.
-    pub async fn offer(&self, slice: StoredSlice, wait: Duration, withdraws: bool) -> Offered {
-        let ids = ids_of(&slice);
-        self.submit(slice, true, withdraws);
-        // The last one usually ends last, so most checks stop at once.
-        self.wait_until(Instant::now() + wait, || ids.iter().rev().all(|id| self.has_result(*id))).await;
-        let results = self.0.update(|state| {
-            let results: Vec<_> = ids.iter().filter_map(|id| Some((*id, state.delivery.details().redriven(*id)?))).collect();
-            state.handle(Event::ResultsTaken(&ids));
-            results
-        });
-        // The caller removes the accepted letters, so their successes have to survive a crash.
-        if results.iter().any(|(_, result)| result.is_ok()) {
-            self.0.context.reporter.calls.store().await;
-        }
-        Offered { is_moving: results.len() < ids.len() && self.is_moving(), results }
-    }
-
-    /// Sends these messages once more. Returns how many were accepted, counted from the first, or why the first was not.
-    ///
-    /// Returns 0 while the first is running or waiting. The caller then has to repeat the request within a few seconds.
-    pub async fn redeliver(&self, slice: StoredSlice, are_letters: bool) -> Redelivered {
-        let ids = ids_of(&slice);
-        let deadline = Instant::now() + REDELIVERY_PATIENCE;
-        loop {
-            self.submit(slice.clone(), are_letters, Instant::now() >= deadline);
-            self.wait_until(Instant::now() + REDELIVERY_POLL, || self.has_result(slice.first)).await;
-            if self.has_result(slice.first) || self.is_moving() {
-                break;
-            }
-        }
-        self.0.update(|state| {
-            let details = state.delivery.details();
-            if let Some(Err(why)) = details.redriven(slice.first) {
-                // After a failed batch, the caller asks about each message alone.
-                if ids.len() == 1 || !matches!(why, Unaccepted::Failed(_)) {
-                    state.handle(Event::ResultsTaken(&[slice.first]));
-                }
-                return Err(why);
-            }
-            let accepted: Vec<MessageId> = ids.into_iter().take_while(|id| details.redriven(*id) == Some(Ok(()))).collect();
-            state.handle(Event::ResultsTaken(&accepted));
-            Ok(accepted.len().try_into().unwrap_or(u32::MAX))
-        })
-    }
-
-    fn submit(&self, slice: StoredSlice, are_letters: bool, withdraws: bool) {
-        let refusal = self.0.context.why_no_calls(self.0.partition());
-        self.0.update(|state| {
-            let refusal = refusal.as_deref().or(state.is_closed.then_some("the subscription was stopped"));
-            let refusal = refusal.or(state.is_stopped().then_some("its record of waiting messages is damaged"));
-            let refusal = refusal.or(withdraws.then_some(NO_ANSWER));
-            // The former owner may be delivering these very letters. The command offers those that remain again.
-            if refusal.is_some() || !state.awaits_former_owner() {
-                state.handle(Event::Offered { slice, are_letters, refusal });
-            }
-        });
-    }
-
-    fn has_result(&self, id: MessageId) -> bool {
-        self.0.lock().delivery.details().redriven(id).is_some()
-    }
-
-    fn is_moving(&self) -> bool {
-        if self.0.lock().awaits_former_owner() {
-            return true;
-        }
-        let endpoint = self.0.context.group().route(self.0.partition());
-        endpoint.is_some_and(|endpoint| endpoint.is_answering()) || self.0.lock().delivery.details().is_redrive_moving()
-    }
-
-    async fn wait_until(&self, deadline: Instant, is_done: impl Fn() -> bool) {
-        loop {
-            let mut progress = pin!(self.0.waits.has_results.notified());
-            progress.as_mut().enable();
-            if is_done() || timeout_at(deadline, progress).await.is_err() {
-                return;
-            }
-        }
-    }
-}
-
-fn ids_of(slice: &StoredSlice) -> Vec<MessageId> {
-    slice.messages().flatten().map(|message| message.id).collect()
 }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use super::by_message::KeyUnskippable;
 use super::inventory::{Inventory, messages_of};
 use super::jobs::waiting_job;
+use crate::subscription::checkpoint::Checkpointed;
 use crate::subscription::report::Jobs;
 use crate::subscription::worker::progress::keeper::{Keeper, PAGE_JOBS};
 use crate::subscription::worker::state::WorkerState;
@@ -103,7 +104,7 @@ impl<'a> Selected<'a> {
         worker.update(|state| add_skip(state, selection))?;
         self.store_checkpoint().await?;
         let is_over = |state: &WorkerState| {
-            !(state.letters.sweeping.is_running || state.delivery.needs(Need::Letters) || state.delivery.needs(Need::Scan))
+            !(state.commands.sweeping.is_running || state.delivery.needs(Need::Letters) || state.delivery.needs(Need::Scan))
         };
         // The command reports what remains at the deadline.
         let _ = timeout(LETTERS_WAIT, worker.until(is_over)).await;
@@ -171,7 +172,7 @@ impl<'a> Selected<'a> {
         let worker = self.worker;
         // A write that was under way lacks the skip, so only the next one counts.
         let commit = {
-            let _writing = worker.writing.lock().await;
+            let _writing = worker.write_lock().lock().await;
             let mut state = worker.lock();
             state.checkpoint.touch();
             state.checkpoint.commit(state.checkpoint.current().id)
@@ -182,21 +183,21 @@ impl<'a> Selected<'a> {
 }
 
 fn add_skip(state: &mut WorkerState, selection: Selection) -> Result<(), KeyUnskippable> {
-    if state.is_closed || !state.delivery.report().phase.uses_record() {
+    if state.is_closed() || !state.delivery.report().phase.uses_record() {
         return Err(KeyUnskippable::NotYet);
     }
     // A job that waits for days keeps the checkpoint from passing the skips after it.
     if state.delivery.details().skips().len() >= MAX_SKIPS {
-        if !state.letters.sweeping.is_complete {
-            state.letters.sweeping.is_due = true;
+        if !state.commands.sweeping.is_complete {
+            state.commands.sweeping.is_due = true;
             return Err(KeyUnskippable::TooManySkips);
         }
         state.handle(Event::SkipsCompleted);
     }
     state.handle(Event::SkipSelected(selection));
     state.checkpoint.touch();
-    state.letters.sweeping.is_due = true;
-    state.letters.sweeping.is_complete = false;
+    state.commands.sweeping.is_due = true;
+    state.commands.sweeping.is_complete = false;
     Ok(())
 }
 
@@ -212,7 +213,7 @@ async fn end_waits(worker: &Arc<SubscriptionWorker>, selection: Selection, waits
                     waits.fetch_add(state.delivery.details().is_waiting(job.id).into(), Relaxed);
                     state.handle(Event::ResumeMessage(job.id));
                 }
-                (!state.is_closed).then_some(())
+                (!state.is_closed()).then_some(())
             })?;
         }
     }

@@ -18,7 +18,7 @@ pub(super) struct Cancellation {
 }
 
 #[derive(Debug, Default)]
-pub struct Cancellations(Vec<Arc<Mutex<Cancellation>>>);
+pub(super) struct Cancellations(Vec<Arc<Mutex<Cancellation>>>);
 
 impl Cancellations {
     /// Follows those of the messages that are condemned.

@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::by_message::{Commands, KeyUnskippable, READ_WAIT, SKIP_WAIT};
+use super::Commands;
+use super::by_message::{KeyUnskippable, READ_WAIT, SKIP_WAIT};
 use super::cancellation::Cancellation;
 use crate::subscription::worker::progress::keeper::Keeper;
 use crate::subscription::worker::read::ahead;
@@ -73,7 +74,7 @@ impl Commands<'_> {
         }
         let cancellation = self.0.update(|state| {
             state.handle(Event::SkipRedriven(key));
-            state.letters.cancellations.begin(state.delivery.running(target))
+            state.commands.cancellations.begin(state.delivery.running(target))
         });
         self.cancel(target, messages, &cancellation, |state| state.delivery.details().dead_of_key(key)).await
     }
@@ -138,7 +139,7 @@ impl Commands<'_> {
         };
         while !self.store(target).await {
             if timeout_at(deadline, sleep(RETRY_DELAY)).await.is_err() {
-                let failure = worker.lock().keeping.failure().map(|failure| format!("its record of waiting messages {failure}"));
+                let failure = worker.lock().progress.failure().map(|failure| format!("its record of waiting messages {failure}"));
                 return Err(Uninterrupted::NotStored(failure.unwrap_or_else(|| "its checkpoint is not stored".to_owned())));
             }
         }
@@ -160,7 +161,7 @@ impl Commands<'_> {
         let commit = {
             let state = worker.lock();
             let is_unstored = state.delivery.running(target).iter().any(|message| message.is_condemned && !message.is_stored);
-            if is_unstored || state.keeping.write_failure.is_some() {
+            if is_unstored || state.progress.has_failed_to_write() {
                 return false;
             }
             state.checkpoint.commit(state.checkpoint.current().id)
@@ -177,7 +178,7 @@ fn try_condemn(
     message: &StoredMessage<'_>,
     is_dry_run: bool,
 ) -> Result<(Whereabouts, Arc<Mutex<Cancellation>>), KeyUnskippable> {
-    if state.is_closed || !state.delivery.report().phase.uses_record() {
+    if state.is_closed() || !state.delivery.report().phase.uses_record() {
         return Err(KeyUnskippable::NotYet);
     }
     let found = state.delivery.details().whereabouts(message);
@@ -186,5 +187,5 @@ fn try_condemn(
     }
     state.handle(Event::Interrupt(message));
     let running = state.delivery.running(Target::Message(message.id));
-    Ok((found, state.letters.cancellations.begin(running)))
+    Ok((found, state.commands.cancellations.begin(running)))
 }

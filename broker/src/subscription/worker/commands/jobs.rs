@@ -27,7 +27,7 @@ pub async fn list_jobs(worker: &Arc<SubscriptionWorker>, limit: usize) -> Jobs {
     let now = Moment::now();
     let (obstacles, has_more_waiting) = state.delivery.details().due_next(count, Instant::now());
     Jobs {
-        running: state.calls.values().map(|call| running_job(worker.partition(), call, now)).collect(),
+        running: state.calls().values().map(|call| running_job(worker.partition(), call, now)).collect(),
         waiting: obstacles
             .into_iter()
             .map(|(obstacle, messages)| waiting_job(worker.partition(), obstacle, messages, now))

@@ -1,10 +1,92 @@
-//! An operator's commands.
+//! Carries out an operator's commands about the messages of one partition, such as `skip`, `resume`, `jobs` and a redrive.
+//!
+//! A command's message can be in memory, only in the record, or still unread. So a command first brings it into memory, and then gives
+//! `Delivery` an event. Delivery continues meanwhile, memory stays bounded, and every wait ends before a client's timeout of 30 s.
+//! A command cancels a running handler only after a restart can no longer run that job again.
+//!
+//! For example, `skip --task mail` arrives in `by_task`. It counts the matching jobs with an `inventory`, and stores the selection in the
+//! checkpoint, so that none of them is sent from then on. `sweeper` then makes dead letters of them in the background, a page at a time.
+//!
+//! `by_message` has the commands about one message or key, and `redrive` those that send a message once more. `interrupt` also stops
+//! running handlers, whose calls `cancellation` follows. `jobs` lists jobs, and `unfinished` says what a seek would drop.
 
 pub mod by_message;
 pub mod by_task;
-pub mod cancellation;
+mod cancellation;
 pub mod interrupt;
 pub mod inventory;
 pub mod jobs;
+pub mod redrive;
 pub mod sweeper;
 pub mod unfinished;
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use hqueue_delivery::{CallId, Delivery, Event};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use self::cancellation::Cancellations;
+use super::subscription_worker::SubscriptionWorker;
+
+/// The commands about single messages and keys.
+#[derive(Debug)]
+pub struct Commands<'a>(pub &'a Arc<SubscriptionWorker>);
+
+#[derive(Debug)]
+pub struct CommandState {
+    sweeping: Sweeping,
+    cancellations: Cancellations,
+}
+
+/// The state of the task in `sweeper`.
+#[derive(Debug)]
+struct Sweeping {
+    /// There is a skip for which it has not started.
+    is_due: bool,
+    is_running: bool,
+    /// It has found no job that is left to condemn.
+    is_complete: bool,
+}
+
+/// Wakes the commands that wait for redriven messages or for dead letters.
+#[derive(Debug, Default)]
+pub struct CommandSignal(Notify);
+
+impl CommandState {
+    pub fn new(delivery: &Delivery) -> Self {
+        let sweeping = Sweeping { is_due: !delivery.details().skips().is_empty(), is_running: false, is_complete: false };
+        Self { sweeping, cancellations: Cancellations::default() }
+    }
+
+    pub const fn can_rest(&self) -> bool {
+        !self.sweeping.is_running
+    }
+
+    /// Whether an operator has interrupted a message that this call still has.
+    pub fn interrupts(&self, call: CallId) -> bool {
+        self.cancellations.includes(call)
+    }
+
+    #[inline]
+    pub fn observe(&mut self, event: &Event<'_>) {
+        self.cancellations.observe(event);
+    }
+}
+
+impl CommandSignal {
+    pub fn notify(&self) {
+        self.0.notify_waiters();
+    }
+
+    async fn wait_until(&self, deadline: Instant, is_done: impl Fn() -> bool) {
+        loop {
+            let mut progress = pin!(self.0.notified());
+            progress.as_mut().enable();
+            if is_done() || timeout_at(deadline, progress).await.is_err() {
+                return;
+            }
+        }
+    }
+}

@@ -32,7 +32,7 @@ enum Found {
 
 /// Starts the task if the state calls for it.
 pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
-    let sweeping = &mut state.letters.sweeping;
+    let sweeping = &mut state.commands.sweeping;
     if sweeping.is_due && !sweeping.is_running {
         sweeping.is_due = false;
         sweeping.is_running = true;
@@ -42,7 +42,7 @@ pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
 
 async fn run(worker: Arc<SubscriptionWorker>) {
     // After a takeover, workers may yet report that some of these jobs are running or finished.
-    let patience = worker.context.options().worker_timeout().saturating_sub(worker.lock().timers.created.elapsed());
+    let patience = worker.context.options().worker_timeout().saturating_sub(worker.lock().takeover.age());
     let is_known = |state: &WorkerState| !(state.delivery.hold().awaits_jobs() || state.delivery.hold().awaits_results());
     let _ = tokio::time::timeout(patience, worker.until(is_known)).await;
     let mut backoff = BACKOFF.0;
@@ -50,7 +50,7 @@ async fn run(worker: Arc<SubscriptionWorker>) {
     let mut found = Found::Condemned;
     while (found == Found::Condemned || (found == Found::Unreachable && passes == 1))
         && passes < MAX_PASSES
-        && !worker.lock().is_closed
+        && !worker.lock().is_closed()
     {
         if let Some(result) = pass(&worker).await {
             found = result;
@@ -61,7 +61,7 @@ async fn run(worker: Arc<SubscriptionWorker>) {
         }
     }
     worker.update(|state| {
-        let sweeping = &mut state.letters.sweeping;
+        let sweeping = &mut state.commands.sweeping;
         sweeping.is_running = false;
         sweeping.is_complete = found == Found::Nothing && !sweeping.is_due;
     });
@@ -79,7 +79,7 @@ async fn pass(worker: &Arc<SubscriptionWorker>) -> Option<Found> {
         for page in jobs.chunks(PAGE_JOBS) {
             found = found.max(sweep(worker, page).await?);
             // Condemned jobs that pile up would be stored in the record first.
-            worker.until(|state| state.is_closed || !state.delivery.needs(Need::Letters)).await;
+            worker.until(|state| state.is_closed() || !state.delivery.needs(Need::Letters)).await;
         }
         if worker.lock().delivery.details().skips().is_empty() {
             return Some(Found::Nothing);
@@ -96,7 +96,7 @@ async fn sweep(worker: &Arc<SubscriptionWorker>, jobs: &[StoredMessage<'_>]) -> 
     let mut found = Found::Unreachable;
     let mut left = jobs.to_vec();
     for _ in 0..MAX_ROUNDS {
-        let action = worker.update(|state| if state.is_closed { None } else { state.poll(Demand::Sweep(&left)) });
+        let action = worker.update(|state| if state.is_closed() { None } else { state.poll(Demand::Sweep(&left)) });
         let Some(Action::Swept(swept)) = action else { return None };
         if swept.has_condemned {
             found = Found::Condemned;

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use crate::partition::MessageScanner;
 use crate::subscription::report::Mover;
 use crate::subscription::worker::progress::keeper::Keeper;
+use crate::subscription::worker::progress::seek;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 /// Delivery cannot use its record meanwhile. A record of the largest size that a census lists usually takes less.
@@ -65,7 +66,7 @@ impl<'a> SeekPlan<'a> {
         let Unfinished { worker, census, read_count, .. } = &self.unfinished;
         worker.update(|state| {
             let read_since = state.delivery.details().read_count().saturating_sub(*read_count);
-            worker.move_to(state, to, Mover::Seek, self.keeper.is_some().then_some(census));
+            seek::move_to(worker, state, to, Mover::Seek, self.keeper.is_some().then_some(census));
             state.handle(Event::Bypassed(How::Passed, self.unread.saturating_sub(read_since)));
         });
         worker.context.group().on_moved();

@@ -1,4 +1,14 @@
-//! The part of a worker's state that concerns dead letters.
+//! Copies the messages that `Delivery` has given up to the dead-letter queue, and removes the copies once they have succeeded.
+//!
+//! A message is finished only when its dead letter is durable, so the checkpoint waits for that write. A letter is removed only after a
+//! later run has succeeded, and that removal must never take the letter of a still later failure.
+//!
+//! For example, a job fails its last attempt. `writer` reads it from the log, appends it to the dead-letter queue with its error and stack
+//! trace, and finishes it with `Event::DeadLettered`. If that write takes long, the later jobs of its key go ahead. When an operator
+//! redrives the job and it succeeds, `removal` deletes the letter, even if the command has ended.
+//!
+//! `gate` lets the partitions of a subscriber share their writes, and `replayed` lists the successes after a seek. Whether a failure is the
+//! last is not decided here, but in `fail/judge.rs` of `hqueue_delivery`. The queue itself is in `broker/src/dead_letters/`.
 
 pub mod gate;
 pub mod removal;
@@ -6,39 +16,63 @@ mod replayed;
 pub mod writer;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
+use hqueue_delivery::Delivery;
+use hqueue_metadata::Replayed;
 use hqueue_protocol::id::MessageId;
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 
 use self::replayed::ReplayedIds;
-use super::commands::cancellation::Cancellations;
 use crate::subscription::report::HeldTrace;
 
-/// A message that an operator wants dead-lettered, and where to report whether that was stored.
-type Skip = (MessageId, oneshot::Sender<Result<(), String>>);
+/// Gets to know whether a letter was stored.
+type Requester = oneshot::Sender<Result<(), String>>;
 
-/// The state of the task in `sweeper`.
 #[derive(Debug, Default)]
-pub(super) struct Sweeping {
-    /// There is a skip for which it has not started.
-    pub is_due: bool,
-    pub is_running: bool,
-    /// It has found no job that is left to condemn.
-    pub is_complete: bool,
+pub struct Letters {
+    /// The message that a `skip` command is waiting for.
+    skip: Option<Box<(MessageId, Requester)>>,
+    /// The task in `writer` is running.
+    is_storing: bool,
+    /// The task in `removal` is running.
+    is_removing: bool,
+    replayed: ReplayedIds,
+    /// The last write failed or is overdue.
+    are_delayed: bool,
+    /// The stack traces of the letters that are not stored yet.
+    traces: BTreeMap<MessageId, HeldTrace>,
 }
 
+/// Locked while dead letters are removed. The letter of a later failure waits for that, or it could be removed too.
 #[derive(Debug, Default)]
-pub(super) struct Letters {
-    pub skip: Option<Box<Skip>>,
-    pub sweeping: Sweeping,
-    pub cancellations: Cancellations,
-    /// A task is writing them.
-    pub is_storing: bool,
-    /// A task is removing those that were redriven or replayed, and accepted.
-    pub is_removing: bool,
-    pub replayed: ReplayedIds,
-    /// The last write failed or is overdue.
-    pub are_delayed: bool,
-    /// The stack traces of the letters that are not stored yet.
-    pub traces: BTreeMap<MessageId, HeldTrace>,
+pub struct RemovalLock(Mutex<()>);
+
+impl Letters {
+    pub const fn can_rest(&self) -> bool {
+        !self.is_storing && !self.is_removing && self.skip.is_none()
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.replayed.bytes()
+    }
+
+    /// Answers the requester once the write of this message's letter has ended.
+    pub fn watch_skip(&mut self, id: MessageId, requester: Requester) {
+        self.skip = Some(Box::new((id, requester)));
+    }
+
+    /// Drops the requester if its message has ended without a letter, or the worker has stopped.
+    pub fn review_skip(&mut self, delivery: &Delivery, is_closed: bool) {
+        self.skip.take_if(|skip| is_closed || delivery.details().state_of(skip.0).is_none());
+    }
+
+    pub fn keep_trace(&mut self, id: MessageId, trace: HeldTrace) {
+        self.traces.insert(id, trace);
+    }
+
+    /// Has the letters of these messages removed, if they have succeeded in this replay.
+    pub fn on_consumed(&mut self, ids: &[RangeInclusive<MessageId>], replay: Replayed) {
+        self.replayed.add(ids, replay);
+    }
 }

@@ -35,7 +35,7 @@ fn has_removals(state: &WorkerState) -> bool {
 
 /// Keeps an earlier success from removing these letters, which are about to be stored.
 pub(super) async fn spare(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) {
-    let _no_removal = worker.waits.removing.lock().await;
+    let _no_removal = worker.removal_lock.0.lock().await;
     let ids: Vec<_> = letters.iter().map(|letter| letter.id).collect();
     let mut state = worker.lock();
     state.letters.replayed.forget(&ids);
@@ -82,7 +82,7 @@ fn accepted(worker: &SubscriptionWorker) -> Vec<MessageId> {
 
 /// Removes these letters, unless their messages have failed again meanwhile.
 async fn remove_redriven(worker: &Arc<SubscriptionWorker>, due: &BTreeSet<MessageId>) -> Result<(), String> {
-    let _removing = worker.waits.removing.lock().await;
+    let _removing = worker.removal_lock.0.lock().await;
     let mut ids = accepted(worker);
     ids.retain(|id| due.contains(id));
     if !ids.is_empty() {
@@ -94,7 +94,7 @@ async fn remove_redriven(worker: &Arc<SubscriptionWorker>, due: &BTreeSet<Messag
 
 /// Removes one page, and returns whether it was full.
 async fn remove_replayed(worker: &Arc<SubscriptionWorker>) -> Result<bool, String> {
-    let _removing = worker.waits.removing.lock().await;
+    let _removing = worker.removal_lock.0.lock().await;
     // The next owner could replay these messages again, and store new letters.
     if worker.context.gate.ownership.owned(worker.partition()).is_none() || !worker.context.can_dead_letter() {
         worker.lock().letters.replayed = ReplayedIds::default();

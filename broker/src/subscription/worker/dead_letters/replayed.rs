@@ -13,7 +13,7 @@ pub(super) const PAGE_IDS: usize = 4096;
 
 /// Runs of consecutive ids, in the order of their results.
 #[derive(Debug, Default)]
-pub struct ReplayedIds(VecDeque<RangeInclusive<MessageId>>);
+pub(super) struct ReplayedIds(VecDeque<RangeInclusive<MessageId>>);
 
 impl ReplayedIds {
     pub fn is_empty(&self) -> bool {

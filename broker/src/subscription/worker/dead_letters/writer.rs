@@ -56,8 +56,21 @@ pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
     }
 }
 
+/// Follows the end of a call. While writes are slow, nothing waits for a new letter either.
+pub fn extend_delay(state: &mut WorkerState) {
+    if state.letters.are_delayed && state.delivery.needs(Need::Letters) {
+        delay(state);
+    }
+}
+
+/// Lets later messages overtake the letters that are not stored yet.
+fn delay(state: &mut WorkerState) {
+    state.letters.are_delayed = true;
+    state.handle(Event::DeadLettersDelayed);
+}
+
 fn has_letters(context: &WorkerContext, state: &WorkerState) -> bool {
-    state.delivery.needs(Need::Letters) && !state.is_closed && !context.scope.stop.is_cancelled()
+    state.delivery.needs(Need::Letters) && !state.is_closed() && !context.scope.stop.is_cancelled()
 }
 
 /// Stores one batch. The last update starts the task again if more letters are waiting.
@@ -72,7 +85,7 @@ async fn run(worker: Arc<SubscriptionWorker>) {
         match timeout(MAX_WAIT, &mut storing).await {
             Ok(result) => break result,
             Err(_) if context.scope.abort.is_cancelled() => return,
-            Err(_) => worker.update(WorkerState::delay_letters),
+            Err(_) => worker.update(delay),
         }
     };
     if let Err(reason) = result {
@@ -81,7 +94,7 @@ async fn run(worker: Arc<SubscriptionWorker>) {
                 // The requester may have timed out.
                 let _ = skip.1.send(Err(format!("{reason}; the broker keeps trying")));
             }
-            state.delay_letters();
+            delay(state);
         });
         context.reporter.note_error(&format!("cannot store a dead letter, so the checkpoint waits: {reason}"));
         context.scope.stop.run_until_cancelled(sleep(context.options().retry_min.clamp(BACKOFF.0, BACKOFF.1))).await;
@@ -98,7 +111,7 @@ async fn store(worker: &Arc<SubscriptionWorker>) -> Result<(), String> {
     removal::spare(worker, &letters).await;
     let topics = write(worker, &letters, turn).await?;
     worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(topics)));
-    worker.waits.has_results.notify_waiters();
+    worker.command_signal.notify();
     Ok(())
 }
 
@@ -114,7 +127,7 @@ fn finish<'a>(
         let id = letter.id;
         state.letters.traces.remove(&id);
         // After a seek, or once another worker has taken over, it is no longer ours to finish.
-        if state.is_closed || state.delivery.details().state_of(id) != Some(MessageState::DeadLettering) {
+        if state.is_closed() || state.delivery.details().state_of(id) != Some(MessageState::DeadLettering) {
             continue;
         }
         if let Some(topic) = topic {

@@ -9,14 +9,14 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
+use super::GiveUpCheck;
 use super::age_limit::AgeLimit;
 use super::log_start::TIMER_HORIZON;
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::subscription::worker::context::WorkerContext;
 use crate::subscription::worker::read::reader::BatchReader;
-use crate::subscription::worker::state::{Turn, WorkerState};
+use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
-use crate::subscription::worker::timers::GiveUpCheck;
 
 /// Lets the letters of a steady stream share their writes, and is a quarter of the shortest margin before expiry.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -24,21 +24,21 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Starts the task if the state calls for it. Otherwise returns when it will, if that is soon.
 pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: Instant) -> Option<Instant> {
     let context = &worker.context;
-    if matches!(state.timers.give_up, GiveUpCheck::Distant | GiveUpCheck::Running) {
+    if matches!(state.expiry.give_up, GiveUpCheck::Distant | GiveUpCheck::Running) {
         return None;
     }
     let report = state.delivery.report();
-    if (report.oldest.is_none() && !state.reading.has_unread) || state.is_closed || context.scope.stop.is_cancelled() {
+    if (report.oldest.is_none() && !state.reading.has_unread()) || state.is_closed() || context.scope.stop.is_cancelled() {
         return None;
     }
-    if state.timers.give_up == GiveUpCheck::Unknown {
-        state.timers.give_up = next_check(context, state, report.oldest.unwrap_or(report.read_position.id), now, Duration::ZERO);
+    if state.expiry.give_up == GiveUpCheck::Unknown {
+        state.expiry.give_up = next_check(context, state, report.oldest.unwrap_or(report.read_position.id), now, Duration::ZERO);
     }
-    let GiveUpCheck::At(at) = state.timers.give_up else { return None };
+    let GiveUpCheck::At(at) = state.expiry.give_up else { return None };
     if at > now && !(state.delivery.needs(Need::GivenUp) && can_read(state, now)) {
         return Some(at);
     }
-    state.timers.give_up = GiveUpCheck::Running;
+    state.expiry.give_up = GiveUpCheck::Running;
     context.scope.spawn_until_stop(run(Arc::clone(worker)));
     None
 }
@@ -52,7 +52,7 @@ pub fn note_replay(context: &WorkerContext, state: &mut WorkerState, position: M
     past.replayed = Some(Replayed::new(from, context.store.now().latest_ms));
     state.checkpoint.set_past(past);
     state.checkpoint.touch();
-    state.timers.review_give_up();
+    state.expiry.review_give_up();
 }
 
 fn age_limit(context: &WorkerContext, state: &WorkerState) -> Option<AgeLimit> {
@@ -82,14 +82,14 @@ fn is_suspended(context: &WorkerContext) -> bool {
 }
 
 fn can_read(state: &WorkerState, now: Instant) -> bool {
-    state.can_read(now) && state.turn != Turn::Running && state.timers.suspended_until.is_none_or(|until| until <= now)
+    state.reading.can_read(now) && !state.scheduling.is_in_turn() && !state.reading.is_suspended(now)
 }
 
 /// The id below which messages are given up now.
 fn cutoff(worker: &SubscriptionWorker, state: &WorkerState) -> MessageId {
     let context = &worker.context;
     // A job that is still running since before a restart may finish first, so its worker gets time to name it.
-    let may_be_named = state.delivery.hold().awaits_jobs() && state.timers.created.elapsed() < context.options().worker_timeout();
+    let may_be_named = state.delivery.hold().awaits_jobs() && state.takeover.age() < context.options().worker_timeout();
     if may_be_named || state.delivery.is_held() || is_suspended(context) || context.gate.is_leaving(worker.partition()) {
         return MessageId::MIN;
     }
@@ -117,7 +117,7 @@ async fn run(worker: Arc<SubscriptionWorker>) {
             state.handle(Event::Expiring(below.min(MessageId::new(limit.expiring_ms(&context.store.now()), 0))));
         }
         let action = if can_read(state, Instant::now()) { state.poll(Demand::GivenUp) } else { None };
-        (action, state.reading.epoch)
+        (action, state.reading.epoch())
     });
     if let Some(Action::Read(messages)) = action
         && let Err(error) = reader.read(messages, epoch).await
@@ -129,7 +129,7 @@ async fn run(worker: Arc<SubscriptionWorker>) {
         let report = state.delivery.report();
         let unread = if report.read_position.id == read_to { unread } else { None };
         let oldest = report.oldest.or(unread).unwrap_or(report.read_position.id);
-        state.timers.give_up = next_check(context, state, oldest, Instant::now(), INTERVAL);
+        state.expiry.give_up = next_check(context, state, oldest, Instant::now(), INTERVAL);
     });
 }
 

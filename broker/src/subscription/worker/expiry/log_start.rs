@@ -20,7 +20,7 @@ pub(super) const TIMER_HORIZON: Duration = Duration::from_secs(60);
 /// When a worker that is making no calls has to check.
 pub fn deadline(context: &WorkerContext, state: &WorkerState, now: Instant) -> Option<Instant> {
     let oldest = state.delivery.report().oldest?;
-    if !state.calls.is_empty() || state.reading.filter.hides_messages() {
+    if !state.calls().is_empty() || state.reading.filter().hides_messages() {
         return None;
     }
     let left = context.retention.time_left(oldest);
@@ -28,9 +28,9 @@ pub fn deadline(context: &WorkerContext, state: &WorkerState, now: Instant) -> O
 }
 
 pub fn is_check_due(state: &mut WorkerState) -> bool {
-    let is_due = state.delivery.report().oldest.is_some() && state.timers.expiry_checked.elapsed() >= INTERVAL;
+    let is_due = state.delivery.report().oldest.is_some() && state.expiry.checked.elapsed() >= INTERVAL;
     if is_due {
-        state.timers.expiry_checked = Instant::now();
+        state.expiry.checked = Instant::now();
     }
     is_due
 }
@@ -40,7 +40,7 @@ pub async fn follow(worker: &Arc<SubscriptionWorker>, is_suspected: bool) {
     truncation::report_missed(worker);
     let found = find(worker, is_suspected).await;
     worker.update(|state| {
-        let Some((start, _)) = found.filter(|(_, epoch)| *epoch == state.reading.epoch) else { return };
+        let Some((start, _)) = found.filter(|(_, epoch)| *epoch == state.reading.epoch()) else { return };
         let unfinished = state.delivery.report().unfinished;
         state.handle(Event::Removed(start));
         if state.delivery.report().unfinished < unfinished {
@@ -55,7 +55,7 @@ pub async fn find(worker: &Arc<SubscriptionWorker>, is_suspected: bool) -> Optio
     let partition = worker.partition();
     let (report, filter, epoch) = {
         let state = worker.lock();
-        (state.delivery.report(), state.reading.filter.clone(), state.reading.epoch)
+        (state.delivery.report(), state.reading.filter().clone(), state.reading.epoch())
     };
     let from = report.oldest?;
     // Removed dead letters also disappear, but have not expired.

@@ -47,8 +47,8 @@ pub async fn count_unread(worker: &Arc<SubscriptionWorker>, read: Position, firs
     } else if let unread @ Some(_) = unread(worker, read, first_stored) {
         worker.update(|state| {
             state.note_uncounted(|uncounted| uncounted.unread = unread);
-            if state.calls.is_empty() && state.timers.expiry_stored.is_none_or(|at| at.elapsed() >= STORE_INTERVAL) {
-                state.timers.expiry_stored = Some(Instant::now());
+            if state.calls().is_empty() && state.expiry.stored.is_none_or(|at| at.elapsed() >= STORE_INTERVAL) {
+                state.expiry.stored = Some(Instant::now());
                 state.report_uncounted();
             }
         });

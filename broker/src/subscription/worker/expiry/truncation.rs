@@ -22,7 +22,7 @@ pub fn report(worker: &Arc<SubscriptionWorker>) {
     let below = if is_empty || next_number == Some(end) { read.id.successor() } else { MessageId::MIN };
     let unread = Some(UnreadLoss { after: read, messages, next_number });
     worker.update(|state| {
-        if std::mem::replace(&mut state.reading.truncated_at, end) != end || end == 0 {
+        if std::mem::replace(&mut state.expiry.truncated_at, end) != end || end == 0 {
             state.handle(Event::Removed(LogStart { is_truncated: true, below, unread }));
         }
     });
@@ -44,5 +44,5 @@ pub fn is_missed(worker: &SubscriptionWorker) -> bool {
     let state = worker.lock();
     let report = state.delivery.report();
     let is_affected = |number| number < end || (number == end && report.unfinished > 0);
-    state.reading.truncated_at != end && report.phase.uses_record() && report.read_position.number.is_some_and(is_affected)
+    state.expiry.truncated_at != end && report.phase.uses_record() && report.read_position.number.is_some_and(is_affected)
 }

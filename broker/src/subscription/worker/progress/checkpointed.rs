@@ -7,12 +7,11 @@ use hqueue_delivery::Event;
 use hqueue_metadata::{Checkpoint, Progress, paths};
 use parking_lot::MappedMutexGuard;
 
-use super::keeper;
+use super::{keeper, seek};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
 use crate::subscription::report::Mover;
 use crate::subscription::worker::context::WorkerContext;
 use crate::subscription::worker::dead_letters::removal;
-use crate::subscription::worker::read::{selection, skipped};
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 impl Checkpointed for SubscriptionWorker {
@@ -21,7 +20,7 @@ impl Checkpointed for SubscriptionWorker {
     }
 
     fn write_lock(&self) -> &tokio::sync::Mutex<()> {
-        &self.writing
+        &self.progress_locks.checkpoint
     }
 
     fn flush_record(self: Arc<Self>) -> BoxFuture<'static, ()> {
@@ -43,9 +42,11 @@ impl Checkpointed for SubscriptionWorker {
         let is_owned = gate.ownership.owned(self.partition()).is_some();
         let checkpoint = state.checkpoint.begin_write(is_owned)?;
         let path = paths::checkpoint(&reporter.queue, self.partition(), &reporter.name);
-        let mut progress = state.progress();
+        let mut progress = state.delivery.progress();
+        progress.discards = state.checkpoint.past().discards;
+        progress.replayed = state.checkpoint.past().replayed;
         drop(state);
-        progress.selected = selection::to_store(self, checkpoint);
+        progress.selected = self.selection.to_store(checkpoint);
         // A count that changes after this asks for another write.
         self.context.group().describe_streaks(self.partition(), &mut progress);
         Some(Write { path, checkpoint, progress, is_owned, history: reporter.calls.unstored() })
@@ -80,9 +81,9 @@ impl Checkpointed for SubscriptionWorker {
 
     fn moved(self: Arc<Self>, node: Checkpoint) {
         self.update(|state| {
-            skipped::count_passed(&self, state, node.id);
+            seek::count_passed(&self, state, node.id);
             self.context.stored(self.partition(), node.id);
-            self.move_to(state, node, Mover::Hand, None);
+            seek::move_to(&self, state, node, Mover::Hand, None);
         });
         self.context.group().on_moved();
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Census, Demand, Event, Need, Occasion, Phase, Query, Rows};
+use hqueue_delivery::{Action, Census, Demand, Event, Need, Occasion, Phase, Query, Rows, Token};
 use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::delayed::Row;
 use hqueue_storage::store::{Committed, StoreError};
@@ -11,9 +11,10 @@ use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Keeping, RecordFault, record_loss};
+use super::{ProgressState, RecordFault, record_loss};
 use crate::subscription::records::{RecordError, RecordHandle};
 use crate::subscription::report::Reporter;
+use crate::subscription::worker::read::filter_change;
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
@@ -43,41 +44,42 @@ pub struct Keeper<'a> {
 
 /// Starts or wakes the task if the state calls for it.
 pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: Instant) {
-    if state.keeping.is_running && !state.keeping.is_sleeping {
+    if state.progress.is_running && !state.progress.is_sleeping {
         return;
     }
     match next_step(worker, state, now) {
         Step::End => {}
         _ if worker.context.scope.stop.is_cancelled() => {}
-        _ if !std::mem::replace(&mut state.keeping.is_running, true) => worker.context.scope.spawn(run(Arc::clone(worker))),
+        _ if !std::mem::replace(&mut state.progress.is_running, true) => worker.context.scope.spawn(run(Arc::clone(worker))),
         Step::Sleep(_) => {}
         Step::Work { .. } => {
-            state.keeping.is_sleeping = false;
-            worker.waits.has_upkeep.notify_one();
+            state.progress.is_sleeping = false;
+            worker.progress_locks.has_upkeep.notify_one();
         }
     }
 }
 
 fn next_step(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: Instant) -> Step {
-    let keeping = &mut state.keeping;
+    let is_closed = state.is_closed();
+    let progress = &mut state.progress;
     let needs_scan = state.delivery.needs(Need::Scan);
     let needs_eviction = state.delivery.needs(Need::Eviction);
     let has_changes = state.delivery.needs(Need::Write);
     if !needs_scan {
-        keeping.scan_failure = None;
+        progress.scan_failure = None;
     }
     if !needs_eviction && !has_changes {
-        keeping.write_failure = None;
+        progress.write_failure = None;
     }
-    if state.is_closed || !(needs_scan || needs_eviction || has_changes) {
+    if is_closed || !(needs_scan || needs_eviction || has_changes) {
         return Step::End;
     }
     let retry_at = |failure: &Option<Box<RecordFault>>| failure.as_ref().map_or(now, |failure| failure.retry_at);
-    let scan_at = needs_scan.then(|| retry_at(&keeping.scan_failure));
+    let scan_at = needs_scan.then(|| retry_at(&progress.scan_failure));
     // Lookups come first, because the record cannot pass a message that waits for one.
     let evicts = needs_eviction && !state.delivery.needs(Need::Lookup);
-    let interval = has_changes.then(|| *keeping.write_at.get_or_insert_with(|| worker.context.records.next_write(now)));
-    let write_at = if evicts { Some(now) } else { interval }.map(|at| at.max(retry_at(&keeping.write_failure)));
+    let interval = has_changes.then(|| *progress.write_at.get_or_insert_with(|| worker.context.records.next_write(now)));
+    let write_at = if evicts { Some(now) } else { interval }.map(|at| at.max(retry_at(&progress.write_failure)));
     let occasion = if evicts { Occasion::Memory } else { Occasion::Interval };
     let scans = scan_at.is_some_and(|at| at <= now);
     let write = write_at.filter(|at| *at <= now).map(|_| occasion);
@@ -93,16 +95,18 @@ async fn run(worker: Arc<SubscriptionWorker>) {
         let step = {
             let mut state = worker.lock();
             let step = next_step(&worker, &mut state, Instant::now());
-            state.keeping.is_running = !matches!(step, Step::End);
-            state.keeping.is_sleeping = matches!(step, Step::Sleep(_));
-            if !state.keeping.is_running {
-                state.keeping.write_at = None;
+            state.progress.is_running = !matches!(step, Step::End);
+            state.progress.is_sleeping = matches!(step, Step::Sleep(_));
+            if !state.progress.is_running {
+                state.progress.write_at = None;
             }
             step
         };
         match step {
             Step::End => return,
-            Step::Sleep(until) => _ = stop.run_until_cancelled(timeout_at(until, worker.waits.has_upkeep.notified())).await,
+            Step::Sleep(until) => {
+                _ = stop.run_until_cancelled(timeout_at(until, worker.progress_locks.has_upkeep.notified())).await
+            }
             Step::Work { scans, write } => {
                 let work = async {
                     let mut keeper = Keeper::new(&worker).await;
@@ -167,7 +171,7 @@ pub async fn flush(worker: &Arc<SubscriptionWorker>) {
 /// The methods return `None` after a failure, which they have dealt with.
 impl<'a> Keeper<'a> {
     pub async fn new(worker: &'a Arc<SubscriptionWorker>) -> Self {
-        Self { worker, handle: worker.waits.record.lock().await }
+        Self { worker, handle: worker.progress_locks.record.lock().await }
     }
 
     /// Runs one round of scans for these rows, after opening the record if that has not happened yet.
@@ -205,7 +209,7 @@ impl<'a> Keeper<'a> {
             losses.damage.map_or(Ok(()), Err)
         };
         let result = self.handle.get_or_insert_default().scan(&context.records, worker.partition(), queries, apply).await;
-        self.conclude(result, "read", |keeping| &mut keeping.scan_failure).await
+        self.conclude(result, "read", |progress| &mut progress.scan_failure).await
     }
 
     /// Adds what only the record has. A failure leaves the census incomplete, and is dealt with when delivery meets it.
@@ -248,13 +252,19 @@ impl<'a> Keeper<'a> {
         self.handle.get_or_insert_default().scan(&worker.context.records, worker.partition(), &[query], add).await.ok()
     }
 
+    /// Whether the stored record is the one that this worker has loaded or written last. A record that cannot be read counts as changed.
+    pub async fn is_unchanged(&mut self, token: Token) -> bool {
+        let Some(handle) = &mut *self.handle else { return true };
+        handle.verify_during_claim(&self.worker.context.records, self.worker.partition(), token).await.is_ok()
+    }
+
     /// Returns the number of changes.
     pub async fn write(&mut self, occasion: Occasion) -> Option<usize> {
         let worker = self.worker;
         let context = &worker.context;
         let action = {
             let mut state = worker.lock();
-            state.keeping.write_at = None;
+            state.progress.write_at = None;
             state.poll(Demand::Write { occasion, subscriber: &context.reporter.name, wall_ms: context.store.now().latest_ms })
         };
         let mut result = Ok(());
@@ -265,7 +275,7 @@ impl<'a> Keeper<'a> {
             result = self.handle.get_or_insert_default().write(&context.records, worker.partition(), &write).await;
             worker.lock().handle(Event::Written { token: write.token, occasion, is_stored: result.is_ok() });
         }
-        self.conclude(result, "written", |keeping| &mut keeping.write_failure).await?;
+        self.conclude(result, "written", |progress| &mut progress.write_failure).await?;
         Some(changes)
     }
 
@@ -273,14 +283,14 @@ impl<'a> Keeper<'a> {
         &self,
         result: Result<(), RecordError>,
         verb: &str,
-        slot: fn(&mut Keeping) -> &mut Option<Box<RecordFault>>,
+        slot: fn(&mut ProgressState) -> &mut Option<Box<RecordFault>>,
     ) -> Option<()> {
         let worker = self.worker;
         let Reporter { queue, name: subscriber, .. } = &*worker.context.reporter;
         let partition = worker.partition();
         let error = match result {
             Ok(()) => {
-                worker.update(|state| *slot(&mut state.keeping) = None);
+                worker.update(|state| *slot(&mut state.progress) = None);
                 return Some(());
             }
             // A worker that has everything in memory goes on, and writes its record again once the table has been replaced.
@@ -291,7 +301,7 @@ impl<'a> Keeper<'a> {
             Err(error) => error,
         };
         worker.update(|state| {
-            let earlier = slot(&mut state.keeping).take();
+            let earlier = slot(&mut state.progress).take();
             if matches!(error, RecordError::Lost) {
                 state.reading.restart();
                 if state.depends_on_table() {
@@ -318,7 +328,7 @@ impl<'a> Keeper<'a> {
                     "; do not restart before every stopped partition of the queue has had its seek, which replaces the table",
                 );
             }
-            *slot(&mut state.keeping) = Some(Box::new(RecordFault { retry_at: Instant::now() + RETRY_DELAY, reason }));
+            *slot(&mut state.progress) = Some(Box::new(RecordFault { retry_at: Instant::now() + RETRY_DELAY, reason }));
         });
         None
     }
@@ -332,7 +342,7 @@ fn reconcile_with_log(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState)
     let is_older = |log: Committed| log.last < Some(end.id) || end.number.is_some_and(|number| number > log.next_number);
     if state.delivery.report().token.is_some() && store.committed(worker.partition()).is_ok_and(is_older) {
         state.handle(Event::Renumbered(None));
-        state.rescan(worker.context.filter(), true);
+        filter_change::rescan(state, worker.context.filter(), true);
     }
     let _ = store.raise_ids(worker.partition(), end.id);
 }

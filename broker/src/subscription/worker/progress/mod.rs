@@ -1,28 +1,59 @@
-//! The part of a worker's state that concerns the task that keeps its record.
+//! Stores how far a subscriber has got, so that a restart or the next owner continues there.
+//!
+//! Progress has two parts. The *checkpoint* is a node in the metadata store, and lies before the oldest unfinished message. The *record*
+//! is a table in the message store, and says which later messages are still waiting, with their attempts and due times. Neither may show
+//! a message as finished before it is. The checkpoint never depends on the record, so losing the record repeats messages and skips none.
+//!
+//! For example, job 1 fails and waits an hour for its retry, while jobs 2 to 9 succeed. The checkpoint stays before job 1, and the
+//! `CheckpointUpdater` stores it through `checkpointed`. Within a second, `keeper` writes a record that ends after job 9 and lists only
+//! job 1. After a crash, `keeper` loads that record, so only job 1 runs again, at its due time.
+//!
+//! `seek` moves the checkpoint by command, and `pull_cursor` by a pull consumer's commits. `record_loss` handles a missing or damaged record.
 
 mod checkpointed;
 pub mod keeper;
 pub mod pull_cursor;
-pub mod pulls;
+mod pulls;
 pub mod record_loss;
+pub mod seek;
 
+use hqueue_delivery::Delivery;
 use hqueue_protocol::id::MessageId;
+use tokio::sync::{Mutex, Notify};
 use tokio::time::Instant;
 
-#[derive(Debug, Default)]
-pub(super) struct Keeping {
-    pub is_running: bool,
-    pub is_sleeping: bool,
-    /// Another task is counting the messages that are due.
-    pub is_counting: bool,
-    /// Another one is counting the jobs by task.
-    pub is_counting_tasks: bool,
-    /// When the changes so far are written.
-    pub write_at: Option<Instant>,
-    pub scan_failure: Option<Box<RecordFault>>,
-    pub write_failure: Option<Box<RecordFault>>,
+use self::pulls::Pulls;
+use super::state::WorkerState;
+use crate::subscription::checkpoint::Urgency;
+use crate::subscription::records::RecordHandle;
+
+#[derive(Debug)]
+pub struct ProgressState {
+    /// Of the change that is being made. It is reset when the change is recorded.
+    urgency: Urgency,
+    /// The revision of the hold for which a write of the checkpoint was last asked for.
+    hold_revision: u64,
+    /// The task in `keeper` is running.
+    is_running: bool,
+    is_sleeping: bool,
+    /// When the record's changes so far are written.
+    write_at: Option<Instant>,
+    scan_failure: Option<Box<RecordFault>>,
+    write_failure: Option<Box<RecordFault>>,
     /// Valid while the partition is stopped.
-    pub damage: Option<Box<RecordDamage>>,
+    damage: Option<Box<RecordDamage>>,
+    pulls: Option<Box<Pulls>>,
+}
+
+/// These are held across I/O, so they are outside the lock of the state.
+#[derive(Debug, Default)]
+pub struct ProgressLocks {
+    /// Locked while the checkpoint is written.
+    checkpoint: Mutex<()>,
+    /// Locked while the record is read or written.
+    record: Mutex<Option<Box<RecordHandle>>>,
+    /// Wakes the task in `keeper`.
+    has_upkeep: Notify,
 }
 
 #[derive(Clone, Debug)]
@@ -35,18 +66,61 @@ pub struct RecordDamage {
 }
 
 #[derive(Debug)]
-pub(super) struct RecordFault {
-    pub retry_at: Instant,
-    pub reason: String,
+struct RecordFault {
+    retry_at: Instant,
+    reason: String,
 }
 
-impl Keeping {
-    pub(super) const fn is_idle(&self) -> bool {
-        !self.is_running && !self.is_counting && !self.is_counting_tasks
+impl ProgressState {
+    pub const fn new() -> Self {
+        Self {
+            urgency: Urgency::Prompt,
+            hold_revision: 0,
+            is_running: false,
+            is_sleeping: false,
+            write_at: None,
+            scan_failure: None,
+            write_failure: None,
+            damage: None,
+            pulls: None,
+        }
+    }
+
+    pub fn can_rest(&self, delivery: &Delivery) -> bool {
+        !self.is_running && self.pulls.is_none() && delivery.hold().revision() == self.hold_revision
+    }
+
+    /// Says how soon the checkpoint has to be written after the current change.
+    pub const fn set_urgency(&mut self, urgency: Urgency) {
+        self.urgency = urgency;
     }
 
     /// Why the record cannot be read or written.
-    pub(super) fn failure(&self) -> Option<&str> {
+    pub fn failure(&self) -> Option<&str> {
         self.scan_failure.as_ref().or(self.write_failure.as_ref()).map(|failure| failure.reason.as_str())
     }
+
+    pub const fn has_failed_to_write(&self) -> bool {
+        self.write_failure.is_some()
+    }
+
+    pub fn damage(&self) -> Option<&RecordDamage> {
+        self.damage.as_deref()
+    }
+
+    /// Whether a pull consumer has fetched or committed recently.
+    pub fn is_pulled(&self) -> bool {
+        self.pulls.as_ref().is_some_and(|pulls| pulls.is_active())
+    }
+}
+
+/// Moves the checkpoint to where `Delivery` has got. Returns an urgency if the caller has to queue the worker for a write.
+pub fn advance_checkpoint(state: &mut WorkerState) -> Option<Urgency> {
+    let report = state.delivery.report();
+    let revision = state.delivery.hold().revision();
+    if std::mem::replace(&mut state.progress.hold_revision, revision) != revision {
+        state.checkpoint.touch();
+    }
+    let urgency = std::mem::replace(&mut state.progress.urgency, Urgency::Prompt);
+    state.checkpoint.advance(report.checkpoint, report.stored_token, urgency)
 }

@@ -9,7 +9,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::wire::WireError;
 
-use super::keeper;
+use super::{keeper, seek};
 use crate::partition::MissingCounts;
 use crate::subscription::checkpoint::{Checkpointed, Commit};
 use crate::subscription::report::Mover;
@@ -26,10 +26,10 @@ impl PullCursor<'_> {
         let (commit, is_moved) = worker.update(|state| {
             let is_moved = id > state.checkpoint.current().id;
             if is_moved {
-                let delivered = state.pulls.get_or_insert_default().committed(id);
+                let delivered = state.progress.pulls.get_or_insert_default().committed(id);
                 worker.context.reporter.counters.delivered.fetch_add(delivered, Relaxed);
                 worker.context.reporter.trouble.on_accepted();
-                worker.move_to(state, Checkpoint::at(id), Mover::Commit, None);
+                seek::move_to(worker, state, Checkpoint::at(id), Mover::Commit, None);
             }
             (state.checkpoint.commit(id), is_moved)
         });
@@ -82,7 +82,7 @@ impl PullCursor<'_> {
     /// Notes the result of a fetch, whose messages count as delivered once they are committed.
     pub fn note_fetch(&self, slices: &[StoredSlice]) {
         let state = &mut *self.0.lock();
-        state.pulls.get_or_insert_default().fetched(state.checkpoint.current().id, slices);
+        state.progress.pulls.get_or_insert_default().fetched(state.checkpoint.current().id, slices);
     }
 
     /// Counts the expired messages that a fetch found after `from`, once however often the fetch is repeated.

@@ -44,7 +44,7 @@ pub async fn stop(worker: &Arc<SubscriptionWorker>, reason: String) {
         state.reading.restart();
         state.handle(Event::RecordDamaged);
         let first = state.delivery.report().checkpoint.id.successor();
-        state.keeping.damage = Some(Box::new(RecordDamage { reason: reason.clone(), first, messages: None }));
+        state.progress.damage = Some(Box::new(RecordDamage { reason: reason.clone(), first, messages: None }));
         state.is_stopped().then_some(first)
     });
     let Some(first) = first else { return };
@@ -59,7 +59,7 @@ pub async fn stop(worker: &Arc<SubscriptionWorker>, reason: String) {
     // Alerts that were written for 0.1.3 expect this event for damage too.
     log_restart(context, partition, "it is damaged, and the repetition begins only after a seek");
     let count = count_between(&*context.store, partition, &context.filter(), first..MessageId::MAX, MAX_INSPECTED).await;
-    if let Some(damage) = &mut worker.lock().keeping.damage {
+    if let Some(damage) = &mut worker.lock().progress.damage {
         damage.messages = count.ok().map(|count| count.messages);
     }
 }

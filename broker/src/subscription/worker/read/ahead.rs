@@ -7,7 +7,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::reader::BatchReader;
-use crate::subscription::worker::state::{Turn, WorkerState};
+use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 /// Why a command could not read every message.
@@ -39,14 +39,14 @@ fn has_step(worker: &Arc<SubscriptionWorker>, state: &WorkerState, may_read: boo
     // The first question is the cheap one, and usually the only one.
     state.delivery.needs(Need::ReadAhead { can_read: may_read })
         && state.delivery.needs(Need::ReadAhead { can_read: may_read && can_read(worker, state, now) })
-        && !state.is_closed
-        && state.timers.suspended_until.is_none_or(|until| until <= now)
+        && !state.is_closed()
+        && !state.reading.is_suspended(now)
         && !worker.context.scope.stop.is_cancelled()
 }
 
 fn can_read(worker: &Arc<SubscriptionWorker>, state: &WorkerState, now: Instant) -> bool {
-    state.can_read(now)
-        && state.turn != Turn::Running
+    state.reading.can_read(now)
+        && !state.scheduling.is_in_turn()
         && !state.delivery.is_held()
         && worker.context.gate.is_open(worker.partition())
 }
@@ -151,7 +151,7 @@ async fn read_to(worker: &Arc<SubscriptionWorker>, last: MessageId, deadline: In
         if has_read && is_at_end() {
             return Ok(());
         }
-        let backoff = worker.lock().timers.suspended_until;
+        let backoff = worker.lock().reading.suspended_until;
         if let Some(until) = backoff.filter(|_| !has_read) {
             sleep_until(until.min(deadline)).await;
         }

@@ -8,7 +8,6 @@ use tokio::time::Instant;
 
 use crate::partition::{Finished, Unwanted, Wake};
 use crate::subscription::checkpoint::Urgency;
-use crate::subscription::worker::state::Turn;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 impl Wake for SubscriptionWorker {
@@ -23,8 +22,8 @@ impl Wake for SubscriptionWorker {
         if !std::mem::replace(&mut state.reading.has_unread, true) {
             state.note_wakeup();
             let linger = self.context.options().linger;
-            state.timers.linger_until = (!linger.is_zero()).then(|| Instant::now() + linger);
-        } else if state.turn != Turn::Parked {
+            state.reading.linger_until = (!linger.is_zero()).then(|| Instant::now() + linger);
+        } else if !state.scheduling.is_parked() {
             return;
         }
         self.schedule(state);
@@ -57,13 +56,13 @@ fn skip_unwanted(worker: &Arc<SubscriptionWorker>, Unwanted { after, last, next_
     }
     worker.update(|state| {
         let position = state.delivery.report().read_position.id;
-        let is_idle = state.turn == Turn::Idle && !state.reading.has_unread && !state.delivery.has_claim();
-        if !is_idle || state.is_closed || !state.delivery.report().phase.reads() || !(after..last).contains(&position) {
+        let is_idle = state.scheduling.is_idle() && !state.reading.has_unread && !state.delivery.has_claim();
+        if !is_idle || state.is_closed() || !state.delivery.report().phase.reads() || !(after..last).contains(&position) {
             return position >= last;
         }
         state.reading.restart();
         state.reading.has_unread = false;
-        state.urgency = urgency;
+        state.progress.set_urgency(urgency);
         let end = Position { id: last, number: Some(next_number) };
         let chunk = Chunk { slices: Vec::new(), end, is_filtered: true, missing: Missing::default(), at_end: true };
         state.handle(Event::Read(chunk));

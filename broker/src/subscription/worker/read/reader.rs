@@ -61,7 +61,7 @@ impl<'a> BatchReader<'a> {
         }
         let mut state = self.worker.lock();
         state.reading.restart();
-        state.timers.suspended_until = Some(Instant::now() + STORE_ERROR_BACKOFF);
+        state.reading.suspended_until = Some(Instant::now() + STORE_ERROR_BACKOFF);
     }
 
     /// Fills the buffer in the background if the worker is reading a backlog.
@@ -99,13 +99,13 @@ impl<'a> BatchReader<'a> {
             && !self.worker.context.unread.is_tracked();
         self.if_current(epoch, |state| {
             if is_lazy {
-                state.urgency = Urgency::Lazy;
+                state.progress.set_urgency(Urgency::Lazy);
             }
             state.reading.is_reading = false;
             state.reading.is_behind = !scan.chunk.at_end;
             if state.reading.is_behind {
                 state.reading.has_unread = true;
-                state.timers.linger_until = None;
+                state.reading.linger_until = None;
             }
             state.handle(Event::Read(scan.chunk));
         });

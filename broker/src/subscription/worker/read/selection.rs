@@ -5,11 +5,33 @@ use std::sync::Arc;
 
 use hqueue_delivery::Position;
 use hqueue_metadata::{Checkpoint, Selection};
+use parking_lot::Mutex;
 
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 /// A worker at a newer message is keeping up, and has nothing to store.
 const BEHIND_MS: i64 = 1000;
+
+/// The selection that goes with the next checkpoint. No other lock is taken under this one.
+#[derive(Debug)]
+pub struct StoredSelection(Mutex<Option<Arc<Selection>>>);
+
+impl StoredSelection {
+    pub fn new(selection: Option<Selection>) -> Self {
+        Self(Mutex::new(selection.map(Arc::new)))
+    }
+
+    pub fn get(&self) -> Option<Arc<Selection>> {
+        self.0.lock().clone()
+    }
+
+    /// What to store with this checkpoint. A selection that it has passed is dropped.
+    pub fn to_store(&self, checkpoint: Checkpoint) -> Option<Selection> {
+        let mut stored = self.0.lock();
+        stored.take_if(|stored| checkpoint.number >= Some(stored.end()));
+        stored.as_deref().cloned()
+    }
+}
 
 /// `first_stored` is the running number of the first stored message after `read`.
 pub fn renew(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) {
@@ -20,7 +42,7 @@ pub fn renew(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64
     let Some(next) = read.number.and_then(|number| worker.guide().selection(&filter, read.id.successor(), number)) else {
         return;
     };
-    let mut stored = worker.selection.lock();
+    let mut stored = worker.selection.0.lock();
     let end = stored.as_ref().filter(|stored| stored.is_for(filter.fingerprint())).map(|stored| stored.end());
     let end = end.max(read.number).unwrap_or(0);
     // Renewing it only once that doubles its reach takes about two writes per TTL.
@@ -36,11 +58,4 @@ pub fn renew(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64
         state.checkpoint.touch_lazily();
     }
     worker.queue_checkpoint(&mut state);
-}
-
-/// What to store with this checkpoint. A selection that it has passed is dropped.
-pub fn to_store(worker: &SubscriptionWorker, checkpoint: Checkpoint) -> Option<Selection> {
-    let mut stored = worker.selection.lock();
-    stored.take_if(|stored| checkpoint.number >= Some(stored.end()));
-    stored.as_deref().cloned()
 }

@@ -26,7 +26,7 @@ pub async fn adopt(
     let ids = &*job.ids;
     let topics = topics_of(worker, ids).await;
     let start = |state: &mut WorkerState, request: Request| {
-        state.adopted_tasks.extend(topics.first().map(|topic| (request.call, TopicId::of(topic))));
+        state.takeover.adopted_tasks.extend(topics.first().map(|topic| (request.call, TopicId::of(topic))));
         state.start_adopted(request, ids, endpoint, began)
     };
     let mut batch = claim_job(worker, job, start).await?;

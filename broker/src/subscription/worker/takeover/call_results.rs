@@ -10,33 +10,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::MAX_PAYLOAD_BYTES;
-use hqueue_delivery::{Failure, Finished, IdRun, Proof, Reply};
+use hqueue_delivery::{CallId, Failure, Finished, IdRun, Proof, Reply};
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::subscription::report::Attempt;
+use crate::subscription::worker::state::WorkerState;
 
 /// As much of an error as the list of attempts shows.
 const MAX_ERROR_CHARS: usize = 300;
 
 /// The calls that were in flight on this broker at a handover.
 #[derive(Debug)]
-pub struct Outlasting {
-    pub results: CallResults,
-    pub call_ended: Arc<Notify>,
+pub(super) struct Outlasting {
+    pub(super) results: CallResults,
+    pub(super) call_ended: Arc<Notify>,
     /// The node for which the next owner waits has been created.
-    pub is_announced: bool,
+    pub(super) is_announced: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct CallResults {
-    pub token: u64,
+    pub(super) token: u64,
     /// In the order in which they ended.
     pub(super) calls: Vec<CallEnd>,
     /// The failed calls as `attempts` lists them. Only an owner can put them in the store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub failures: Vec<Attempt>,
+    pub(super) failures: Vec<Attempt>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -137,6 +138,14 @@ impl CallEnd {
             }
         }
     }
+}
+
+/// Where to note the result of a call, if the partition's next owner has to apply it.
+pub fn for_next_owner(state: &mut WorkerState, call: CallId) -> Option<&mut CallResults> {
+    state.takeover.outlasting.as_ref()?;
+    let is_delivery = state.calls().get(call).is_some_and(|flight| !flight.is_redelivery);
+    let is_current = call > state.delivery.report().obsolete_to;
+    state.takeover.outlasting.as_mut().filter(|_| is_delivery && is_current).map(|own| &mut own.results)
 }
 
 #[cfg(test)]

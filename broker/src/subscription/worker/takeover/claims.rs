@@ -57,7 +57,7 @@ fn refuse_stale_name(state: &WorkerState, job: &NamedJob) -> Result<(), Unadopte
         return Ok(());
     }
     // The job's own call on a broken stream takes it over.
-    Err(if state.calls.values().any(|call| call.carries(last)) { Unadopted::NotYet } else { Unadopted::Never })
+    Err(if state.calls().values().any(|call| call.carries(last)) { Unadopted::NotYet } else { Unadopted::Never })
 }
 
 /// Applies results, and returns how many messages they have consumed. After an error, repeating this counts nothing twice.
@@ -93,11 +93,11 @@ impl<'a> Claimant<'a> {
         loop {
             let (action, epoch) = {
                 let state: &mut WorkerState = &mut worker.lock();
-                match state.poll(Demand::Claim { can_read: state.reading.has_unread }) {
+                match state.poll(Demand::Claim { can_read: state.reading.has_unread() }) {
                     None => return Ok(None),
                     Some(Action::Send(request)) => return Ok(Some(start(state, request))),
                     Some(Action::Refuse(why)) => return Err(why),
-                    Some(action) => (action, state.reading.epoch),
+                    Some(action) => (action, state.reading.epoch()),
                 }
             };
             let event = match action {

@@ -45,7 +45,7 @@ const MAX_FAILURES: usize = 100;
 
 impl SubscriptionWorker {
     pub fn has_calls(&self) -> bool {
-        !self.is_resting() && !self.lock().calls.is_empty()
+        !self.is_resting() && !self.lock().calls().is_empty()
     }
 
     /// Whether it has calls that may be jobs, which their workers take to the next owner themselves.
@@ -56,8 +56,8 @@ impl SubscriptionWorker {
     /// Returns true if the next owner is going to wait for the calls in flight, once the checkpoint is stored.
     pub async fn leave_calls(self: &Arc<Self>) -> bool {
         let (announce, announced) = oneshot::channel();
-        let known = self.update(|state| match &state.outlasting {
-            _ if state.calls.is_empty() => Some(true),
+        let known = self.update(|state| match &state.takeover.outlasting {
+            _ if state.calls().is_empty() => Some(true),
             Some(own) => Some(own.is_announced),
             None if state.awaits_former_owner() => Some(false),
             None => {
@@ -65,7 +65,7 @@ impl SubscriptionWorker {
                 let call_ended = Arc::new(Notify::new());
                 let results = CallResults { token, ..CallResults::default() };
                 let own = Outlasting { results, call_ended: Arc::clone(&call_ended), is_announced: false };
-                state.outlasting = Some(Box::new(own));
+                state.takeover.outlasting = Some(Box::new(own));
                 state.handle(Event::Hold(HoldEvent::FormerCalls(Some(token))));
                 self.context.scope.spawn(outlast(Arc::clone(self), token, call_ended, announce));
                 None
@@ -103,7 +103,7 @@ async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<No
         let mark = format!("{token:x}").into_bytes();
         let quota = worker.coordinator().ephemeral_quota().reserve([path.clone()], Purpose::Registration);
         let is_announced = quota.is_ok() && worker.coordinator().create(&path, &mark, NodeKind::Ephemeral).await.is_ok();
-        if let Some(own) = &mut worker.lock().outlasting {
+        if let Some(own) = &mut worker.lock().takeover.outlasting {
             own.is_announced = is_announced;
         }
         // The handover may have been cancelled.
@@ -118,7 +118,7 @@ async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<No
                 }
             }
         }
-        let own = worker.lock().outlasting.take();
+        let own = worker.lock().takeover.outlasting.take();
         let mut results = own.map(|own| own.results).unwrap_or_default();
         results.failures = failures_since(&worker, began);
         let results = (!results.calls.is_empty() || !results.failures.is_empty()).then(|| results.into_payload());
@@ -189,7 +189,7 @@ fn take_over(worker: Arc<SubscriptionWorker>) -> BoxFuture<'static, ()> {
                 tokio::select! {
                     biased;
                     _ = timeout(CHECK_INTERVAL, changes.changed()) => {}
-                    () = worker.until(|state| state.is_closed) => {}
+                    () = worker.until(|state| state.is_closed()) => {}
                 }
             } else if node.is_ok() && !has_waited && !has_results(&worker).await {
                 has_waited = true;
@@ -232,7 +232,7 @@ async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
     }
     worker.update(|state| {
         state.handle(Event::Hold(HoldEvent::FormerCalls(None)));
-        state.timers.review_give_up();
+        state.expiry.review_give_up();
     });
     if let Some(node) = node
         && context.checkpoints.write_progress(std::slice::from_ref(worker)).await

@@ -47,16 +47,16 @@ impl SubscriptionWorker {
             }
             // Results that are older than this owner may not have begun its grace period yet.
             state.handle(Event::Hold(HoldEvent::Reachable));
-            if !state.delivery.hold().is_collecting() || state.is_closed {
+            if !state.delivery.hold().is_collecting() || state.is_closed() {
                 return false;
             }
-            if let Some(deadline) = state.move_deadline {
+            if let Some(deadline) = state.takeover.move_deadline {
                 return Instant::now() < deadline;
             }
-            let deadline = *state.move_deadline.insert(Instant::now() + MOVE_TIMEOUT);
+            let deadline = *state.takeover.move_deadline.insert(Instant::now() + MOVE_TIMEOUT);
             let worker = Arc::clone(self);
             self.context.scope.spawn_until_stop(async move {
-                let _ = timeout_at(deadline, worker.until(|state| state.move_deadline.is_none())).await;
+                let _ = timeout_at(deadline, worker.until(|state| state.takeover.move_deadline.is_none())).await;
                 on_done.wake();
             });
             true
@@ -69,8 +69,8 @@ pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
     if state.delivery.hold().is_due() && worker.context.is_reachable(worker.partition()) {
         state.handle(Event::Hold(HoldEvent::Reachable));
     }
-    if state.delivery.needs(Need::Recovery) && !state.is_recovering && !state.is_closed {
-        state.is_recovering = true;
+    if state.delivery.needs(Need::Recovery) && !state.takeover.is_recovering && !state.is_closed() {
+        state.takeover.is_recovering = true;
         worker.context.scope.spawn_until_stop(run(Arc::clone(worker)));
     }
 }
@@ -79,9 +79,9 @@ async fn run(worker: Arc<SubscriptionWorker>) {
     let mut since = Instant::now();
     loop {
         let action = worker.update(|state| {
-            let action = if state.is_closed { None } else { state.poll(Demand::Recovery) };
-            state.is_recovering = action.is_some();
-            state.move_deadline.take_if(|_| action.is_none());
+            let action = if state.is_closed() { None } else { state.poll(Demand::Recovery) };
+            state.takeover.is_recovering = action.is_some();
+            state.takeover.move_deadline.take_if(|_| action.is_none());
             action
         });
         match action {
@@ -91,7 +91,7 @@ async fn run(worker: Arc<SubscriptionWorker>) {
                 let is_leaving = worker.context.gate.is_leaving(worker.partition());
                 worker.update(|state| {
                     state.handle(Event::Hold(HoldEvent::Collected { is_leaving }));
-                    state.timers.review_give_up();
+                    state.expiry.review_give_up();
                 });
                 since = Instant::now();
             }

@@ -1,5 +1,6 @@
 //! Compares a worker with the store, while the broker claims its partition again after a lost session.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::Node;
@@ -7,6 +8,7 @@ use hqueue_metadata::Checkpoint;
 use tokio::time::timeout;
 
 use crate::subscription::checkpoint::Checkpointed;
+use crate::subscription::worker::progress::keeper::Keeper;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 /// The partition is offline during the check of a record, which may have to wait for a write from before the outage.
@@ -28,14 +30,9 @@ impl SubscriptionWorker {
     }
 
     /// The same for its record of waiting messages, if it has one. A record that cannot be read counts as changed.
-    pub async fn is_record_unchanged(&self) -> bool {
+    pub async fn is_record_unchanged(self: &Arc<Self>) -> bool {
         let Some(token) = self.token() else { return true };
-        let check = async {
-            match &mut *self.waits.record.lock().await {
-                Some(handle) => handle.verify_during_claim(&self.context.records, self.partition(), token).await.is_ok(),
-                None => true,
-            }
-        };
+        let check = async { Keeper::new(self).await.is_unchanged(token).await };
         timeout(RECORD_TIMEOUT, check).await == Ok(true)
     }
 }
