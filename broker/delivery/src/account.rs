@@ -13,13 +13,13 @@ use crate::read::Cursor;
 use crate::record::{self, Census};
 
 #[derive(Debug, Default)]
-pub struct Account {
+pub struct EndingQueue {
     endings: SmallVec<[Ending; 1]>,
     /// The holes in the log below this id have been entered. A read that is repeated finds them again.
     holes_to: Ordinal,
 }
 
-impl Account {
+impl EndingQueue {
     #[inline]
     pub fn take(&mut self, lanes: &mut Lanes) -> Option<Ending> {
         if lanes.has_discarded() {

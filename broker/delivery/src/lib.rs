@@ -41,7 +41,7 @@
 //! 4. When the job fails its last attempt alone in a call, `decline_first` calls `Poison::give_up` in `fail/poison.rs`. The class becomes
 //!    `DEAD`, or `BLOCKED` with `--on-poison block`.
 //! 5. [`Demand::Letters`] now returns the job from `letters` in the same file. The broker appends it to the dead-letter queue
-//!    (`broker/src/subscription/worker/dead_letter.rs`), and [`Event::DeadLettered`] finishes it.
+//!    (`broker/src/subscription/worker/dead_letters/`), and [`Event::DeadLettered`] finishes it.
 //!
 //! A redrive brings the letter back with [`Event::Offered`]. It takes steps 1 to 4 in a second set of lanes, which allows one attempt and
 //! does not affect the checkpoint (`redrive/mod.rs`). If it is accepted, [`Action::RemoveLetters`] takes it out of the dead-letter queue.
@@ -133,7 +133,7 @@ pub use report::{
     TaskLoad, Whereabouts, Workload,
 };
 pub use shares::{Bid, Decision, Shares};
-pub use takeover::{Applied, Claim, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery};
+pub use takeover::{Applied, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery, TakeoverClaim};
 pub use tasks::{
     Grant, Recipient, Roster, Share, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted, has_task_outages,
 };

@@ -9,7 +9,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::delayed::Row;
 use tokio::time::Instant;
 
-use crate::account::Account;
+use crate::account::EndingQueue;
 use crate::call::{CallId, Capacity, Reply, Request};
 use crate::choose::{self, Occurrences, Policy, Room, Step};
 use crate::chunk::{Chunk, Position};
@@ -41,7 +41,7 @@ pub struct Delivery {
     lanes: Lanes,
     bodies: Bodies,
     calls: Calls,
-    account: Account,
+    account: EndingQueue,
     hold: Hold,
     claim: Option<Box<OpenClaim>>,
     cursor: Cursor,
@@ -94,7 +94,7 @@ impl Delivery {
             lanes,
             bodies: Bodies::default(),
             calls: Calls::default(),
-            account: Account::default(),
+            account: EndingQueue::default(),
             hold,
             claim: None,
             cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, filter, restored),

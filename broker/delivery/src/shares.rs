@@ -1,6 +1,6 @@
 //! Divides a subscriber's calls among its tasks and its partitions on one broker, under key ordering.
 //!
-//! Each partition that has work posts a [`Bid`], with an [`Offer`] for each of its ready tasks. A free slot goes to the task with the
+//! Each partition that has work posts a [`Bid`], with an [`ShareOffer`] for each of its ready tasks. A free slot goes to the task with the
 //! fewest running calls, and within that to the partition whose next key has the fewest. Ties take turns. If that key has more calls than
 //! its task, those count instead, so a customer who floods ten tasks gets one share and not ten.
 //!
@@ -24,7 +24,7 @@ const MAX_PREPARATION: Duration = Duration::from_millis(100);
 
 /// The next call that a partition could make for one share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Offer {
+pub struct ShareOffer {
     pub share: Share,
     /// The running calls of the key that has the fewest, whatever their tasks.
     pub key_calls: u32,
@@ -35,7 +35,7 @@ pub struct Offer {
 /// What a partition could send.
 #[derive(Clone, Debug, Default)]
 pub struct Bid {
-    pub(crate) offers: SmallVec<[Offer; 4]>,
+    pub(crate) offers: SmallVec<[ShareOffer; 4]>,
     /// A [`Demand::Look`](crate::Demand::Look) may add offers.
     pub(crate) is_incomplete: bool,
 }
@@ -63,7 +63,7 @@ pub struct Shares {
 #[derive(Debug, Default)]
 struct Bidder {
     /// What the ledger has of it, sorted by share.
-    offers: SmallVec<[Offer; 4]>,
+    offers: SmallVec<[ShareOffer; 4]>,
     is_incomplete: bool,
     /// Only the partitions of one queue compete for the same slots.
     queue: usize,

@@ -43,9 +43,9 @@ pub struct LetterIndex {
 
 /// The exclusive right to add some letters.
 #[derive(Debug)]
-struct Claim<'a>(&'a LetterIndex, &'a [Key]);
+struct RightToAdd<'a>(&'a LetterIndex, &'a [Key]);
 
-impl Drop for Claim<'_> {
+impl Drop for RightToAdd<'_> {
     fn drop(&mut self) {
         let mut claims = self.0.claims.lock();
         for key in self.1 {
@@ -146,7 +146,7 @@ impl LetterIndex {
                 let mut claims = self.claims.lock();
                 if !keys.iter().any(|key| claims.contains(key)) {
                     claims.extend(keys.iter().cloned());
-                    return Claim(self, keys);
+                    return RightToAdd(self, keys);
                 }
             }
             ended.await;

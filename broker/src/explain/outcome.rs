@@ -9,7 +9,7 @@ use super::facts::{Facts, Letter};
 use super::released::Release;
 use super::verdict::{Reason, Verdict, Wait, has_ended_since, of_gone};
 use crate::catalog::letter_format::Removal;
-use crate::subscription::{Call, Doubt, MessageState, Mover, Standing, What};
+use crate::subscription::{Call, MessageState, Mover, Standing, StandingDoubt, What};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -280,7 +280,7 @@ fn is_certainly_excluded(facts: &Facts) -> bool {
 fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
     let doubt = facts.standing.as_ref().and_then(|standing| standing.doubt);
     let reason = match wait.reason {
-        _ if matches!(doubt, Some(Doubt::Takeover | Doubt::Running)) => Some("recovering"),
+        _ if matches!(doubt, Some(StandingDoubt::Takeover | StandingDoubt::Running)) => Some("recovering"),
         Reason::Next | Reason::Messages | Reason::Call => None,
         Reason::Retrying if wait.behind.is_none() => None,
         Reason::Postponed if wait.behind.is_none() => Some("deferred"),
@@ -290,7 +290,7 @@ fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
     match facts.own_obstacle() {
         Some(own) if own.state == MessageState::Blocked => (JobState::Dead, Some("blocked")),
         Some(own) if own.state == MessageState::DeadLettering => (JobState::Dead, Some("dead_letter_queue")),
-        _ if doubt == Some(Doubt::Running) => (JobState::Running, reason),
+        _ if doubt == Some(StandingDoubt::Running) => (JobState::Running, reason),
         Some(own) if own.attempts > 0 || own.uncounted > 0 || own.is_postponed => (JobState::Retrying, reason),
         _ if has_just_failed(facts) => (JobState::Retrying, reason),
         _ => (JobState::Queued, reason),

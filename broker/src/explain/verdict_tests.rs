@@ -10,7 +10,7 @@ use super::facts::{Facts, Held, Letter, Past};
 use super::verdict::{Reason, Verdict, Wait, explanation};
 use super::words;
 use crate::subscription::MessageState::{self, Blocked, DeadLettering, Ready};
-use crate::subscription::{Call, CallResult, Doubt, InFlightCall, LogEntry, Mover, Obstacle, Standing, What};
+use crate::subscription::{Call, CallResult, InFlightCall, LogEntry, Mover, Obstacle, Standing, StandingDoubt, What};
 use crate::time::Moment;
 
 fn id(ms: i64) -> MessageId {
@@ -259,10 +259,10 @@ fn outcome(facts: &Facts) -> String {
 fn the_history_settles_a_doubt_unless_the_message_was_replayed() {
     let ran = Facts { past: vec![consumed(8, 12, 12)], ..facts(5) };
     assert_eq!(outcome(&ran), "queued");
-    let in_doubt = with(ran, |_, s| s.doubt = Some(Doubt::Record));
+    let in_doubt = with(ran, |_, s| s.doubt = Some(StandingDoubt::Record));
     assert_eq!(outcome(&in_doubt), "succeeded");
     assert_eq!(outcome(&with(in_doubt, |_, s| s.replayed = Some(Moment(i64::MAX)))), "queued");
-    assert_eq!(outcome(&with(facts(5), |_, s| s.doubt = Some(Doubt::Running))), "running recovering");
+    assert_eq!(outcome(&with(facts(5), |_, s| s.doubt = Some(StandingDoubt::Running))), "running recovering");
 }
 
 #[test]
@@ -281,7 +281,7 @@ fn the_success_of_a_replay_counts_while_a_call_from_before_the_seek_goes_on() {
 fn the_present_filter_is_no_evidence_for_a_message_that_may_be_finished() {
     let excluded = Facts { wanted: Some(false), was_excluded: true, ..facts(5) };
     assert_eq!(outcome(&excluded), "skipped filtered");
-    let in_doubt = with(excluded, |_, s| s.doubt = Some(Doubt::Record));
+    let in_doubt = with(excluded, |_, s| s.doubt = Some(StandingDoubt::Record));
     assert_eq!(outcome(&in_doubt), "unknown no_history");
     assert_eq!(outcome(&Facts { knows_filters: true, ..in_doubt }), "skipped filtered");
 }

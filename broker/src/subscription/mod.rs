@@ -22,8 +22,8 @@
 //! 2. `endpoint/conclusion.rs` ends the call, and `health` turns the outcome into a `Reply`. It decides whether the failure is an
 //!    *attempt*, which counts toward the job's limit, or the fault of the endpoint.
 //! 3. `worker/source.rs` gives the reply to the partition's `Delivery`, which sends the job again after a backoff. Only the messages that
-//!    are ordered after it wait with it. `worker/keeper.rs` stores the attempts and the due time, so that they survive a restart.
-//! 4. After the last attempt, `worker/dead_letter.rs` copies the job to the dead-letter queue. The checkpoint can pass the job once that
+//!    are ordered after it wait with it. `worker/progress/` stores the attempts and the due time, so that they survive a restart.
+//! 4. After the last attempt, `worker/dead_letters/` copies the job to the dead-letter queue. The checkpoint can pass the job once that
 //!    copy is durable. With `--on-poison block`, the job waits for an operator instead.
 //!
 //! The header of [`hqueue_delivery`] has the details of steps 3 and 4, and that of `dead_letters` follows a redrive.
@@ -89,7 +89,7 @@ pub use report::{
     Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, Failures, FoundJobs, InFlightCall, Job, Jobs,
     LogEntry, Mover, Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
 };
-pub use report::{AttemptCursor, Doubt, Journal, MAX_TASK_ROWS, StoredPast, TaskRow, keep_newest};
+pub use report::{AttemptCursor, Journal, MAX_TASK_ROWS, StandingDoubt, StoredPast, TaskRow, keep_newest};
 pub use resumes::ResumeVia;
 pub use status::{Status, SubscriptionState};
 pub use subscription::{Subscription, TASK_SUBSCRIBER, is_for_workers};

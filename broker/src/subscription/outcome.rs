@@ -35,13 +35,13 @@ pub enum Outcome {
     /// The endpoint takes only smaller batches.
     TooLarge(String),
     /// The call failed in a way that an outage, a proxy or the messages could have caused.
-    Doubtful { reason: String, doubt: Doubt },
+    Doubtful { reason: String, doubt: UnclearFailure },
     /// The request did not reach the handler.
     Unsent(String),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Doubt {
+pub struct UnclearFailure {
     pub has_timed_out: bool,
     /// The size of the batch may be the cause.
     pub may_be_too_large: bool,
@@ -100,7 +100,7 @@ impl Outcome {
 
     /// Whether the consumer's process may have died during the call.
     pub const fn is_crash(&self) -> bool {
-        matches!(self, Self::Lost(_) | Self::Doubtful { doubt: Doubt { can_ping: true, has_timed_out: false, .. }, .. })
+        matches!(self, Self::Lost(_) | Self::Doubtful { doubt: UnclearFailure { can_ping: true, has_timed_out: false, .. }, .. })
     }
 
     pub fn error(&self) -> Option<&str> {

@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use crate::fail::RetryState;
 use crate::lanes::Lanes;
-use crate::shares::Offer;
+use crate::shares::ShareOffer;
 use crate::tasks::{Share, TopicId};
 
 /// Whether a lane could be sent now, or at least examined, whichever endpoint asks.
@@ -31,12 +31,12 @@ pub fn throttled_until(lanes: &Lanes, retry: &RetryState) -> Option<Instant> {
 }
 
 /// An offer for each pool that has a ready lane.
-pub fn offers<'a>(lanes: &'a Lanes, retry: &'a RetryState, is_redrive: bool) -> impl Iterator<Item = Offer> + use<'a> {
+pub fn offers<'a>(lanes: &'a Lanes, retry: &'a RetryState, is_redrive: bool) -> impl Iterator<Item = ShareOffer> + use<'a> {
     let open = move |task| retry.open_classes(task, lanes.rules().now);
     let common = lanes.index().common().readiness(open(None)).map(|ready| (None, ready));
     let tasks =
         lanes.index().topics().readiness(lanes.roster(), move |task| open(Some(task))).map(|(task, ready)| (Some(task), ready));
-    common.into_iter().chain(tasks).map(move |(task, ready)| Offer {
+    common.into_iter().chain(tasks).map(move |(task, ready)| ShareOffer {
         share: Share { task, is_redrive },
         key_calls: ready.key_calls,
         is_fresh: ready.is_fresh,

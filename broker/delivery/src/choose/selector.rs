@@ -5,7 +5,7 @@
 //! would leave it with a single call.
 
 use crate::fail::RetryState;
-use crate::lanes::{Calls, Class, Classes, Group, History, Lane, LaneId, Lanes, List, MAX_PASSES, Pool, Turn};
+use crate::lanes::{Calls, Class, Classes, Group, History, Lane, LaneId, Lanes, LeaderChoice, List, MAX_PASSES, Pool};
 use crate::record::Record;
 use crate::tasks::{Recipient, TaskList, TopicId};
 
@@ -19,7 +19,7 @@ pub struct Leader<'a> {
     pub lane: &'a Lane,
     /// The pool whose turn it takes.
     pub pool: Option<TopicId>,
-    pub turn: Turn,
+    pub turn: LeaderChoice,
     /// The classes whose lanes may share its call.
     pub company: Classes,
 }
@@ -58,7 +58,7 @@ impl<'a> Selector<'a> {
         let newest = ready.iter().filter_map(|class| index.filed(class, 0).next_back());
         let newest = newest.filter_map(|(order, id)| Some((order, id, self.lanes.get(id)?)));
         let (_, id, lane) = newest.filter(|(.., lane)| lane.history() != History::Suspect).max_by_key(|(order, ..)| *order)?;
-        let turn = Turn { list: List::Single, ready, begins_round: false, is_shortcut: false };
+        let turn = LeaderChoice { list: List::Single, ready, begins_round: false, is_shortcut: false };
         Some(Leader { id, lane, pool: None, turn, company: Classes::of(lane.class) })
     }
 
@@ -88,7 +88,7 @@ impl<'a> Selector<'a> {
         if id == leader.id {
             return None;
         }
-        let turn = Turn { begins_round: false, is_shortcut: true, ..leader.turn };
+        let turn = LeaderChoice { begins_round: false, is_shortcut: true, ..leader.turn };
         let company = leader.company.or(Classes::LINE);
         Some(Leader { id, lane, turn, company, ..leader })
     }
@@ -117,7 +117,7 @@ impl<'a> Selector<'a> {
             List::Retries => ready.without(Classes::of(round.next().class())),
         };
         let id = self.member_to_send(pool, chosen, tasks)?;
-        let turn = Turn { list, ready, begins_round, is_shortcut: false };
+        let turn = LeaderChoice { list, ready, begins_round, is_shortcut: false };
         Some(Leader { id, lane: self.lanes.get(id)?, pool: topic, turn, company })
     }
 

@@ -13,14 +13,14 @@ use crate::call::{CallId, Request};
 use crate::ending::How;
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
-use crate::lanes::{Bodies, Calls, Classes, LaneId, Lanes, OpenCall, Turn};
+use crate::lanes::{Bodies, Calls, Classes, LaneId, Lanes, LeaderChoice, OpenCall};
 use crate::tasks::{Stale, TaskPolicy};
 
 /// A decision that has not changed the lanes yet.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly every plan is a call, and none is stored")]
 pub enum Plan {
-    Call { request: Request, call: OpenCall, turn: Turn },
+    Call { request: Request, call: OpenCall, turn: LeaderChoice },
     Wait(LaneId),
     Skip(LaneId, Run, How),
     Search(Ordinal),

@@ -10,7 +10,8 @@ use super::retry::{RetryState, Task};
 use crate::call::{CallId, Reply};
 use crate::ids::Ordinal;
 use crate::lanes::{
-    Bodies, Calls, Group, GroupEvent, History, Kind, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake, detach, requeue_group,
+    Bodies, Calls, FailureCounts, Group, GroupEvent, History, Kind, Lane, Lanes, OpenCall, Pacer, Wait, Wake, detach,
+    requeue_group,
 };
 use crate::tasks::TaskPolicy;
 
@@ -237,7 +238,7 @@ fn finish(call: &mut OpenCall, count: u32, lanes: &mut Lanes, mut pacer: Option<
 /// Counts a reply against the message that has led its call, and chooses the waits.
 fn verdict(
     reply: Reply,
-    trouble: &mut Trouble,
+    trouble: &mut FailureCounts,
     retry: &mut RetryState,
     task: Task<'_>,
     may_overtake: bool,

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::outage::{Outages, Sign};
 use crate::call::{CallId, Failure, MAX_LOSSES, REPEATED_LOSSES};
 use crate::ids::Ordinal;
-use crate::lanes::{Cause, Class, Classes, History, Lane, LaneId, Lanes, OpenCall, Trouble, Wait, Wake};
+use crate::lanes::{Cause, Class, Classes, FailureCounts, History, Lane, LaneId, Lanes, OpenCall, Wait, Wake};
 use crate::tasks::{TaskPolicy, TopicId, has_task_outages};
 
 /// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
@@ -181,7 +181,7 @@ impl RetryState {
     }
 
     /// Records a busy reply, and returns the backoff.
-    pub fn on_busy(&mut self, trouble: &mut Trouble, has_evidence: bool, topic: Option<TopicId>, now: Instant) -> Wait {
+    pub fn on_busy(&mut self, trouble: &mut FailureCounts, has_evidence: bool, topic: Option<TopicId>, now: Instant) -> Wait {
         self.miss(Sign::Spreading, topic.map(|topic| (topic, Sign::Spreading)), Duration::MAX, now);
         trouble.deferrals = trouble.deferrals.saturating_add(1);
         note_evidence(trouble, has_evidence, now);
@@ -191,7 +191,7 @@ impl RetryState {
     }
 
     /// Records the loss of a worker. That is no sign of an outage, so it causes neither a backoff nor a throttle.
-    pub fn on_loss(&mut self, trouble: &mut Trouble, now: Instant) {
+    pub fn on_loss(&mut self, trouble: &mut FailureCounts, now: Instant) {
         trouble.suspicion.losses = (trouble.suspicion.losses + 1).min(REPEATED_LOSSES);
         note_evidence(trouble, false, now);
         self.isolate(trouble);
@@ -203,7 +203,7 @@ impl RetryState {
     }
 
     /// Records a failure, and returns the backoff.
-    pub fn on_failure(&mut self, trouble: &mut Trouble, failure: Failure, task: Task<'_>, now: Instant) -> Wait {
+    pub fn on_failure(&mut self, trouble: &mut FailureCounts, failure: Failure, task: Task<'_>, now: Instant) -> Wait {
         let Task { topic, policy: task } = task;
         trouble.suspicion.failures = trouble.suspicion.failures.saturating_add(1);
         trouble.attempts = trouble.attempts.saturating_add(failure.is_attempt.into());
@@ -259,7 +259,7 @@ impl RetryState {
     }
 
     /// Sends a message alone from now on, and restarts the search among the others at one message per call.
-    pub const fn isolate(&mut self, trouble: &mut Trouble) {
+    pub const fn isolate(&mut self, trouble: &mut FailureCounts) {
         if !trouble.is_isolated {
             trouble.is_isolated = true;
             self.suspect_batch = 1;
@@ -275,7 +275,7 @@ impl RetryState {
 }
 
 /// Each piece of evidence is used once.
-fn note_evidence(trouble: &mut Trouble, has_evidence: bool, now: Instant) {
+fn note_evidence(trouble: &mut FailureCounts, has_evidence: bool, now: Instant) {
     trouble.is_postponed = false;
     trouble.has_own_backoff = false;
     if has_evidence || trouble.suspicion.since.is_none() {

@@ -9,7 +9,7 @@ use super::lane::{Kind, Lane};
 use super::naming::{Group, LaneId};
 use super::pool::{Pool, Slot};
 use super::topics::TopicPools;
-use super::turns::Turn;
+use super::turns::LeaderChoice;
 use crate::ids::Ordinal;
 use crate::tasks::{Topic, TopicId};
 
@@ -146,7 +146,7 @@ impl Index {
         self.topics.followers_of(group).map(Some).chain([None])
     }
 
-    pub(super) fn take_turn(&mut self, topic: Option<TopicId>, turn: Turn) {
+    pub(super) fn take_turn(&mut self, topic: Option<TopicId>, turn: LeaderChoice) {
         match topic {
             Some(topic) => self.topics.take_turn(topic, turn),
             None => self.common.take_turn(turn),

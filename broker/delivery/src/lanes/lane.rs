@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::backlog::Backlog;
 use super::class::{Class, Classes, Rules};
 use super::patch::Patch;
-use super::setback::{Cause, History, Setback, Trouble, Wake};
+use super::setback::{Cause, FailureCounts, History, Setback, Wake};
 use super::sorting::Subject;
 use super::turns::Round;
 use super::wait_end::WaitEnd;
@@ -241,7 +241,7 @@ impl Lane {
         self.setback.get_or_insert_default()
     }
 
-    pub fn trouble(&self) -> Option<Trouble> {
+    pub fn trouble(&self) -> Option<FailureCounts> {
         self.setback.as_ref()?.trouble
     }
 

@@ -4,7 +4,7 @@ use super::class::{Class, Classes};
 use super::files::Files;
 use super::groups::{GroupEvent, Groups};
 use super::naming::{Group, LaneId};
-use super::turns::{Turn, Turns};
+use super::turns::{LeaderChoice, Turns};
 
 /// The *common* pool has every lane that is not ready or has no topic. `topics.rs` has the other pools.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct Slot {
     pub(super) is_member: bool,
 }
 
-/// What a pool could send. [`Offer`](crate::Offer) describes the fields.
+/// What a pool could send. `ShareOffer` describes the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Readiness {
     pub key_calls: u32,
@@ -71,7 +71,7 @@ impl Pool {
         self.turns
     }
 
-    pub(super) fn take_turn(&mut self, turn: Turn) {
+    pub(super) fn take_turn(&mut self, turn: LeaderChoice) {
         self.turns.take(turn);
     }
 

@@ -16,7 +16,7 @@ use super::naming::{Group, LaneId, LaneMap};
 use super::pool::Pool;
 use super::selection::Skips;
 use super::sorting::Sorting;
-use super::turns::Turn;
+use super::turns::LeaderChoice;
 use super::unsorted::Unsorted;
 use super::wait_end::WaitEnd;
 use crate::ending::{How, Loss};
@@ -109,7 +109,7 @@ impl Lanes {
         self.rules.ordering == Ordering::Key && self.roster().known.is_some()
     }
 
-    pub fn take_turn(&mut self, pool: Option<TopicId>, turn: Turn) {
+    pub fn take_turn(&mut self, pool: Option<TopicId>, turn: LeaderChoice) {
         self.index.take_turn(pool, turn);
     }
 

@@ -13,7 +13,7 @@ const MAX_ERROR_BYTES: usize = 1024;
 #[derive(Clone, Debug, Default)]
 pub struct Setback {
     /// Set if the first message has led an unsuccessful call.
-    pub trouble: Option<Trouble>,
+    pub trouble: Option<FailureCounts>,
     pub wait: Option<Wait>,
     /// The first message is poison, and waits for an operator.
     pub is_blocked: bool,
@@ -29,7 +29,7 @@ pub struct Setback {
 
 /// The record of a message that has led an unsuccessful call.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Trouble {
+pub struct FailureCounts {
     /// Failures that count toward `--max-attempts`.
     pub attempts: u32,
     pub suspicion: Suspicion,
@@ -158,7 +158,7 @@ impl Setback {
     /// New options may shorten a backoff or unblock a message, but cause no extra attempt otherwise.
     pub fn reconfigure(&mut self, backoff: impl FnOnce(u32) -> Duration, blocks: bool, now: Instant) {
         self.is_blocked &= blocks;
-        let Trouble { suspicion, deferrals, is_postponed, has_own_backoff, .. } = self.trouble.unwrap_or_default();
+        let FailureCounts { suspicion, deferrals, is_postponed, has_own_backoff, .. } = self.trouble.unwrap_or_default();
         if !is_postponed
             && !has_own_backoff
             && let Some(wait) = &mut self.wait

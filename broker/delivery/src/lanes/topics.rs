@@ -16,7 +16,7 @@ use super::class::{Class, Classes};
 use super::groups::GroupEvent;
 use super::naming::{Group, LaneId};
 use super::pool::{Pool, Readiness, Slot};
-use super::turns::Turn;
+use super::turns::LeaderChoice;
 use crate::tasks::{Roster, Topic, TopicId, Unserved};
 
 /// `status` and `jobs` name this many unknown topics and as many paused ones, so their first lanes stay in memory.
@@ -132,7 +132,7 @@ impl TopicPools {
         self.followers.range((group, TopicId(0))..=(group, TopicId(u64::MAX))).map(|(_, topic)| *topic)
     }
 
-    pub(super) fn take_turn(&mut self, topic: TopicId, turn: Turn) {
+    pub(super) fn take_turn(&mut self, topic: TopicId, turn: LeaderChoice) {
         if let Some(waiting) = self.pools.get_mut(&topic).map(Cached::pool_mut) {
             waiting.pool.take_turn(turn);
         }

@@ -29,7 +29,7 @@ pub enum List {
 
 /// How the leader of a call was chosen.
 #[derive(Clone, Copy, Debug)]
-pub struct Turn {
+pub struct LeaderChoice {
     pub list: List,
     /// The classes that were ready.
     pub ready: Classes,
@@ -115,7 +115,7 @@ impl Turns {
         overdue.or_else(|| waiting.next())
     }
 
-    pub(super) fn take(&mut self, turn: Turn) {
+    pub(super) fn take(&mut self, turn: LeaderChoice) {
         for (list, passes) in List::ALL.into_iter().zip(&mut self.passes) {
             if list == turn.list {
                 *passes = 0;

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use super::parked;
 use crate::call::Suspicion;
 use crate::ids::{Mark, Ordinal, Run};
-use crate::lanes::{Backlog, Class, Kind, Lane, Round, Setback, Stored, Timeline, Trouble, Wait, WaitEnd, Wake};
+use crate::lanes::{Backlog, Class, FailureCounts, Kind, Lane, Round, Setback, Stored, Timeline, Wait, WaitEnd, Wake};
 use crate::tasks::Topic;
 
 const HAS_TROUBLE: u64 = 1;
@@ -277,7 +277,7 @@ impl<'a> Reader<'a> {
         let until = self.time(timeline)?;
         let wake = Wake::from_bits(self.small()?);
         let losses = u8::from(flags & LOSSES_1 != 0) + 2 * u8::from(flags & LOSSES_2 != 0);
-        let trouble = Trouble {
+        let trouble = FailureCounts {
             attempts: self.small()?,
             suspicion: Suspicion { failures: self.small()?, since: self.time(timeline)?, losses },
             uncounted: self.small()?,

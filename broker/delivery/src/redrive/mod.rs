@@ -39,7 +39,7 @@ const MAX_BYTES: usize = 4 << 20;
 
 /// A message without a result.
 #[derive(Debug)]
-struct Offer {
+struct RedriveOffer {
     slice: StoredSlice,
     lane: LaneId,
     is_letter: bool,
@@ -52,7 +52,7 @@ pub struct Redrives {
     lanes: Lanes,
     bodies: Bodies,
     retry: RetryState,
-    offers: BTreeMap<Ordinal, Offer>,
+    offers: BTreeMap<Ordinal, RedriveOffer>,
     body_bytes: usize,
     /// The names of the lanes that exist in both sets.
     shared: BTreeSet<LaneId>,
@@ -105,7 +105,7 @@ impl Redrives {
         choose::ready_topics(&self.lanes, &self.retry)
     }
 
-    pub fn bids(&self) -> impl Iterator<Item = shares::Offer> {
+    pub fn bids(&self) -> impl Iterator<Item = shares::ShareOffer> {
         choose::offers(&self.lanes, &self.retry, true)
     }
 
@@ -302,10 +302,10 @@ impl Redrives {
         let slice = StoredSlice { bytes: slice.bytes.to_vec().into(), ..slice };
         self.body_bytes += slice.bytes.len();
         self.bodies.insert(slice.clone());
-        self.offers.insert(id, Offer { slice, lane, is_letter, until });
+        self.offers.insert(id, RedriveOffer { slice, lane, is_letter, until });
     }
 
-    fn remove(&mut self, id: Ordinal) -> Option<Offer> {
+    fn remove(&mut self, id: Ordinal) -> Option<RedriveOffer> {
         let offer = self.offers.remove(&id)?;
         if let Some(offers) = self.shared_groups.get_mut(&Group::of(offer.lane)) {
             *offers -= 1;
@@ -344,7 +344,7 @@ impl Redrives {
         }
         let count = self.offers.len().saturating_sub(self.lanes.index().tally().messages.try_into().unwrap_or(usize::MAX));
         let has_left =
-            |id, offer: &Offer| self.lanes.get(offer.lane).is_none_or(|lane| lane.backlog.is_empty() || lane.first() > id);
+            |id, offer: &RedriveOffer| self.lanes.get(offer.lane).is_none_or(|lane| lane.backlog.is_empty() || lane.first() > id);
         let accepted: Vec<Ordinal> =
             self.offers.iter().filter(|(id, offer)| has_left(**id, offer)).map(|(id, _)| *id).take(count).collect();
         for id in accepted {
@@ -355,7 +355,7 @@ impl Redrives {
     }
 
     /// Removes these offers unless they are in a call, each with the later ones of its lane.
-    fn withdraw(&mut self, is_withdrawn: impl Fn(&Offer) -> bool) -> Vec<Offer> {
+    fn withdraw(&mut self, is_withdrawn: impl Fn(&RedriveOffer) -> bool) -> Vec<RedriveOffer> {
         let mut shortened = BTreeSet::new();
         let mut ids = Vec::new();
         for (&id, offer) in &self.offers {

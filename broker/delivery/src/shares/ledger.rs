@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use smallvec::SmallVec;
 
-use super::Offer;
+use super::ShareOffer;
 use crate::lanes::MAX_PASSES;
 use crate::tasks::{Share, TaskList};
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    accounts: BTreeMap<Share, Account>,
+    accounts: BTreeMap<Share, ShareUsage>,
     /// The shares that have offers. No offer ranks before its share.
     ranking: BTreeSet<(Rank, Share)>,
     running: u32,
@@ -32,7 +32,7 @@ pub(super) struct Precedence {
 pub(super) struct Ranked {
     pub(super) precedence: Precedence,
     pub(super) partition: i16,
-    pub(super) offer: Offer,
+    pub(super) offer: ShareOffer,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +42,7 @@ struct Rank {
 }
 
 #[derive(Debug, Default)]
-struct Account {
+struct ShareUsage {
     /// Its load is the number of its running calls.
     rank: Rank,
     /// How many turns in a row have gone to fresh keys.
@@ -70,7 +70,7 @@ impl Ledger {
     }
 
     /// Adds an offer, or changes one, which then keeps its place in the line.
-    pub(super) fn set(&mut self, partition: i16, offer: Offer) {
+    pub(super) fn set(&mut self, partition: i16, offer: ShareOffer) {
         let new = Entry { partition, key_calls: offer.key_calls, is_fresh: offer.is_fresh, since: self.clock };
         self.change(offer.share, |account| match account.entry_mut(partition) {
             Some(old) => *old = Entry { since: old.since, ..new },
@@ -150,9 +150,9 @@ impl Ledger {
             .flat_map(move |account| account.entries.iter().map(move |entry| account.rank(share, *entry)))
     }
 
-    fn change(&mut self, share: Share, change: impl FnOnce(&mut Account)) {
+    fn change(&mut self, share: Share, change: impl FnOnce(&mut ShareUsage)) {
         let account = self.accounts.entry(share).or_default();
-        let listing = |account: &Account| (!account.entries.is_empty()).then_some((account.rank, share));
+        let listing = |account: &ShareUsage| (!account.entries.is_empty()).then_some((account.rank, share));
         let old = listing(account);
         change(account);
         let new = listing(account);
@@ -175,7 +175,7 @@ impl Ranked {
     }
 }
 
-impl Account {
+impl ShareUsage {
     fn index_of(&self, partition: i16) -> usize {
         self.entries.partition_point(|entry| entry.partition < partition)
     }
@@ -195,6 +195,6 @@ impl Account {
             is_in_line: !is_fresh && !is_overdue,
             since,
         };
-        Ranked { precedence, partition, offer: Offer { share, key_calls, is_fresh } }
+        Ranked { precedence, partition, offer: ShareOffer { share, key_calls, is_fresh } }
     }
 }

@@ -17,7 +17,7 @@ use crate::record::Query;
 
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub enum Claim<'a> {
+pub enum TakeoverClaim<'a> {
     /// A worker has named a run of these messages. `attempt` and `epoch` are those of their push, or 0 and `None` if it has not said.
     Running { ids: &'a [MessageId], attempt: u32, epoch: Option<Epoch>, has_ended: bool },
     /// These results have to be applied. `running` are the messages of jobs that have yet to be claimed.
@@ -28,7 +28,7 @@ pub enum Claim<'a> {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum ClaimEvent<'a> {
-    Opened(Claim<'a>),
+    Opened(TakeoverClaim<'a>),
     /// The result of `Action::Fetch`, which is `None` if the log does not have the message.
     Fetched(MessageId, Option<StoredSlice>),
     /// The result of `Action::FindLetter`, which is `None` if the dead-letter queue does not answer.
@@ -58,10 +58,10 @@ impl OpenClaim {
     pub fn handle(slot: &mut Option<Box<Self>>, event: ClaimEvent<'_>) {
         let open = |subject| Some(Box::new(Self { subject, search: None }));
         match (event, slot.as_deref_mut()) {
-            (ClaimEvent::Opened(Claim::Running { ids, attempt, epoch, has_ended }), _) => {
+            (ClaimEvent::Opened(TakeoverClaim::Running { ids, attempt, epoch, has_ended }), _) => {
                 *slot = open(Subject::Job(RunningJob::new(ids, attempt, epoch, has_ended)));
             }
-            (ClaimEvent::Opened(Claim::Finished { results, running }), _) => {
+            (ClaimEvent::Opened(TakeoverClaim::Finished { results, running }), _) => {
                 *slot = open(Subject::Results(Results::new(results, running)));
             }
             (ClaimEvent::Fetched(id, slice), Some(Self { search: Some(search), .. })) => search.fetched = Some((id, slice)),

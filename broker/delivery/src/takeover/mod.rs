@@ -23,7 +23,7 @@ mod results;
 mod search;
 mod skipped;
 
-pub use claim::{Claim, ClaimEvent, OpenClaim};
+pub use claim::{ClaimEvent, OpenClaim, TakeoverClaim};
 pub use finished::{Applied, End, Finished, IdRun, Proof};
 pub use hold::{Hold, HoldEvent, JOB_GRACE, Recovery};
 pub use listing::Jobs;

@@ -156,7 +156,13 @@ impl Disk {
         now: Instant,
     ) -> Result<CallId, Unadopted> {
         let Request { call, is_ahead, .. } = self
-            .claim(delivery, Claim::Running { ids: ids.leak(), attempt: 0, epoch: None, has_ended: false }, last, read, now)?
+            .claim(
+                delivery,
+                TakeoverClaim::Running { ids: ids.leak(), attempt: 0, epoch: None, has_ended: false },
+                last,
+                read,
+                now,
+            )?
             .unwrap();
         if is_ahead {
             let reply = Reply::Inconclusive;
@@ -171,7 +177,7 @@ impl Disk {
     pub(super) fn claim(
         &mut self,
         delivery: &mut Checked,
-        claim: Claim<'static>,
+        claim: TakeoverClaim<'static>,
         last: MessageId,
         read: impl Fn(MessageId, u32) -> Chunk,
         now: Instant,

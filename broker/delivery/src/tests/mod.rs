@@ -421,7 +421,7 @@ impl Fixture {
         move |from, count| log.chunk(from, from.predecessor().timestamp + i64::from(count))
     }
 
-    fn claim(&mut self, claim: Claim<'static>) -> Result<Option<Request>, Unadopted> {
+    fn claim(&mut self, claim: TakeoverClaim<'static>) -> Result<Option<Request>, Unadopted> {
         let read = self.reader();
         self.disk.claim(&mut self.delivery, claim, id(*self.stored.end()), read, self.now)
     }

@@ -217,9 +217,12 @@ impl Owners {
     fn adopt(&mut self, worker: usize) {
         let is_attached = self.is_attached(worker);
         let Some(push) = self.workers[worker].push.as_mut().filter(|push| is_attached && push.call.is_none()) else { return };
-        if let Ok(Some(request)) =
-            self.fixture.claim(Claim::Running { ids: vec![push.ids[0]].leak(), attempt: 1, epoch: None, has_ended: false })
-        {
+        if let Ok(Some(request)) = self.fixture.claim(TakeoverClaim::Running {
+            ids: vec![push.ids[0]].leak(),
+            attempt: 1,
+            epoch: None,
+            has_ended: false,
+        }) {
             push.call = Some(request.call);
             push.is_ahead = request.is_ahead;
             self.fixture.hold(HoldEvent::Running { call: request.call, worker: Some(worker as u64), message: Some(push.ids[0]) });
@@ -239,7 +242,7 @@ impl Owners {
                 let attached = (0..WORKERS).filter(|worker| self.is_attached(*worker));
                 let results: Vec<_> = attached.flat_map(|worker| self.workers[worker].results.clone()).collect();
                 let running: Vec<_> = self.workers.iter().filter_map(|worker| Some(worker.push.as_ref()?.ids[0])).collect();
-                let claim = Claim::Finished { results: results.leak(), running: running.leak() };
+                let claim = TakeoverClaim::Finished { results: results.leak(), running: running.leak() };
                 if self.fixture.claim(claim).err() != Some(Unadopted::Later) {
                     self.fixture.hold(HoldEvent::ResultsApplied);
                     for worker in 0..WORKERS {

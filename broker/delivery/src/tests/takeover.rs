@@ -117,7 +117,7 @@ fn after_crash() -> (Fixture, Epoch) {
 }
 
 fn apply(fixture: &mut Fixture, results: impl Into<Vec<Arc<Finished>>>) {
-    fixture.claim(Claim::Finished { results: results.into().leak(), running: &[] }).unwrap();
+    fixture.claim(TakeoverClaim::Finished { results: results.into().leak(), running: &[] }).unwrap();
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tells the application when a subscriber's endpoint dies or recovers: the `notify` option.
 //!
 //! ```text
-//! calls --> Trouble --troubled--> Recorder --compare-and-set--> subscriber's record
+//! calls --> OutageWatch --------> Recorder --compare-and-set--> subscriber's record
 //!              ^ |                                                 |        ^
 //!              | +-----unsent---> Sender --put--> target queue     |        |
 //!              |                     +-------------mark as sent----|--------+

@@ -6,7 +6,7 @@ use hqueue_delivery::TopicId;
 
 use super::batch::Batch;
 use super::context::SenderContext;
-use super::inquiry::Claim;
+use super::inquiry::StreakClaim;
 use super::scheduler::ActiveCall;
 use super::server::Endpoint;
 use super::source::Source;
@@ -72,7 +72,7 @@ async fn inquire<'a>(
     task: Option<TopicId>,
     batch: &mut Batch,
     outcome: &Outcome,
-) -> Option<Claim<'a>> {
+) -> Option<StreakClaim<'a>> {
     let may_count = match outcome {
         Outcome::Lost(_) => batch.suspicion.is_kept_apart(),
         _ if batch.own_attempts().is_some() => false,

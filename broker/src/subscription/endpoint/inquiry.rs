@@ -50,7 +50,7 @@ pub struct Inquiry {
 
 /// Keeps other brokers from taking a place in the [`FailureStreak`] until a failure has been judged.
 #[derive(Debug)]
-pub(super) struct Claim<'a> {
+pub(super) struct StreakClaim<'a> {
     group: &'a EndpointGroup,
     /// It has a claim in the subscriber's streak.
     is_common: bool,
@@ -58,7 +58,7 @@ pub(super) struct Claim<'a> {
     task: Option<TopicId>,
 }
 
-impl Drop for Claim<'_> {
+impl Drop for StreakClaim<'_> {
     fn drop(&mut self) {
         if self.is_common {
             self.group.with_streak(FailureStreak::end_claim);
@@ -75,8 +75,8 @@ impl Inquiry {
     }
 
     /// Collects what is needed to judge a failure of this message.
-    pub(super) async fn about(&self, place: Place, task: Option<TopicId>) -> Claim<'_> {
-        let claim = Claim {
+    pub(super) async fn about(&self, place: Place, task: Option<TopicId>) -> StreakClaim<'_> {
+        let claim = StreakClaim {
             group: &self.group,
             is_common: self.group.with_streak(|streak| streak.claim(place)),
             task: task.filter(|task| self.group.with_task_streak(*task, |streak| streak.claim(place))),

@@ -8,7 +8,7 @@
 //!
 //! A consumer that attaches with a `workerID` runs jobs. Under key ordering or none, all such consumers take from one ready queue
 //! (`sharing`), and a `Supervisor` follows each push for as long as the consumer holds it. A new owner holds the partition back
-//! briefly (`worker::recovery`), and turns the jobs that consumers name into calls in flight (`adoption`).
+//! briefly (`worker::takeover`), and turns the jobs that consumers name into calls in flight (`adoption`).
 //!
 //! A message that may be crashing its consumer runs in `quarantine`, and only a crash there counts as its attempt. Its last attempt
 //! also keeps all other messages away (`reservations`).

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::state::{Health, State, Trial};
 use super::streak::{FailureStreak, Place};
 use super::tasks::TaskHealth;
-use crate::subscription::outcome::{Doubt, Outcome};
+use crate::subscription::outcome::{Outcome, UnclearFailure};
 
 /// After [`Outcome::Gone`], calls wait this long for the pause to take effect.
 const PAUSE_DELAY: Duration = Duration::from_secs(10);
@@ -121,7 +121,7 @@ impl Judge<'_> {
         }
     }
 
-    fn is_in_doubt(&mut self, doubt: Doubt, overlapped: bool) -> Reply {
+    fn is_in_doubt(&mut self, doubt: UnclearFailure, overlapped: bool) -> Reply {
         let was_alive = self.health.take_was_alive();
         // Later calls succeeded in the meantime, so only this one hung.
         if doubt.has_timed_out && self.health.has_worked(Some(self.case.trial.started)) {

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::policy::HealthPolicy;
 use super::streak::Place;
-use crate::subscription::outcome::{Doubt, MAX_OUTAGE_DELAY};
+use crate::subscription::outcome::{MAX_OUTAGE_DELAY, UnclearFailure};
 
 /// After this many consecutive failures, other endpoints are preferred. One may be the message's fault, unless it is a timeout.
 const UNHEALTHY_AFTER: u32 = 2;
@@ -256,7 +256,7 @@ impl Health {
     }
 
     /// A call has failed without an answer from the handler.
-    pub(super) fn on_doubt(&mut self, trial: Trial, doubt: Doubt, has_evidence: bool, now: Instant) {
+    pub(super) fn on_doubt(&mut self, trial: Trial, doubt: UnclearFailure, has_evidence: bool, now: Instant) {
         self.needs_ping |= doubt.can_ping;
         if doubt.can_ping || !has_evidence {
             self.fail(trial, if doubt.has_timed_out { UNHEALTHY_AFTER } else { 1 }, now);

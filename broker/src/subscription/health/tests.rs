@@ -6,7 +6,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::*;
-use crate::subscription::outcome::{Doubt, Outcome};
+use crate::subscription::outcome::{Outcome, UnclearFailure};
 
 /// One endpoint, whose clock advances with every step.
 struct Fixture {
@@ -82,7 +82,7 @@ impl Fixture {
 }
 
 fn doubtful(has_timed_out: bool, can_ping: bool) -> Outcome {
-    Outcome::Doubtful { reason: String::new(), doubt: Doubt { has_timed_out, can_ping, may_be_too_large: false } }
+    Outcome::Doubtful { reason: String::new(), doubt: UnclearFailure { has_timed_out, can_ping, may_be_too_large: false } }
 }
 
 #[test]

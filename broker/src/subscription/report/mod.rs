@@ -35,7 +35,7 @@ pub use failures::{FailedCall, Failures, HeldTrace, Kept};
 pub use history::{Journal, StoredPast, Unstored};
 pub use jobs::{FoundJobs, Job, Jobs, Stage};
 pub use reporter::{LOSS_SHOWN_MS, LastError, Reporter};
-pub use standing::{Doubt, InFlightCall, Standing};
+pub use standing::{InFlightCall, Standing, StandingDoubt};
 pub use task_figures::{CallTally, TaskFigures};
 pub use task_table::{MAX_TASK_ROWS, TaskRow};
 pub use trouble::Observed;

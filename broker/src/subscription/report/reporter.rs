@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::call_log::Calls;
 use super::counters::Counters;
 use super::task_figures::TaskFigures;
-use super::trouble::Trouble;
+use super::trouble::OutageWatch;
 use crate::time::Moment;
 use crate::webhook::without_excerpt;
 
@@ -47,7 +47,7 @@ pub struct Reporter {
     pub counters: Counters,
     pub tasks: TaskFigures,
     pub calls: Calls,
-    pub trouble: Trouble,
+    pub trouble: OutageWatch,
     last_error: Mutex<Option<LastError>>,
     /// The warning in the subscriber's record.
     pub stored_notice: Notice,
@@ -75,7 +75,7 @@ impl Reporter {
             counters: Counters::default(),
             tasks: TaskFigures::default(),
             calls,
-            trouble: Trouble::default(),
+            trouble: OutageWatch::default(),
             last_error: Mutex::default(),
             stored_notice: Notice::default(),
             passed_notice: Notice::default(),

@@ -31,8 +31,9 @@ impl InFlightCall {
     }
 }
 
+/// Why a [`Standing`] may turn out to be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Doubt {
+pub enum StandingDoubt {
     /// The record of waiting messages is being read or sorted.
     Record,
     /// It may have started under the partition's former owner.
@@ -46,7 +47,7 @@ pub enum Doubt {
 pub struct Standing {
     pub is_finished: bool,
     /// Set if it counts as unfinished only because the partition's worker cannot tell yet.
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<StandingDoubt>,
     /// When a command has last made finished messages up to this one run again.
     pub replayed: Option<Moment>,
     /// An earlier message is unfinished, or the message itself is.

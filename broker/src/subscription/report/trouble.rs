@@ -18,7 +18,7 @@ const MAX_ERROR_BYTES: usize = 400;
 
 /// The state exists only while the subscriber has the option.
 #[derive(Debug, Default)]
-pub struct Trouble(Mutex<Option<Box<State>>>);
+pub struct OutageWatch(Mutex<Option<Box<State>>>);
 
 #[derive(Debug)]
 struct State {
@@ -62,7 +62,7 @@ impl Streak {
     }
 }
 
-impl Trouble {
+impl OutageWatch {
     /// Applies the record of a subscriber that has the option.
     pub fn enable(&self, key: SubscriberKey, lists: &Arc<Watchlists>, stored: Notifications) {
         let now = Instant::now();

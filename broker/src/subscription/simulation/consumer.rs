@@ -12,8 +12,8 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::world::{Incarnation, LaneName, Misbehavior, Place, Trouble};
-use crate::subscription::outcome::{Doubt, Outcome};
+use super::world::{ConsumerTrouble, Incarnation, LaneName, Misbehavior, Place};
+use crate::subscription::outcome::{Outcome, UnclearFailure};
 use crate::subscription::transport::{Connector, EndpointSpec, Outgoing, PingError, Transport, Transports, outcome_of};
 
 /// One instance of the consumer. Its address is its number.
@@ -50,8 +50,10 @@ impl Transport for SimulatedCaller {
             }
             match outcome {
                 _ if !state.has_proxy => outcome,
-                Outcome::Unsent(reason) => Outcome::Doubtful { reason, doubt: Doubt::default() },
-                Outcome::Doubtful { reason, doubt } => Outcome::Doubtful { reason, doubt: Doubt { can_ping: false, ..doubt } },
+                Outcome::Unsent(reason) => Outcome::Doubtful { reason, doubt: UnclearFailure::default() },
+                Outcome::Doubtful { reason, doubt } => {
+                    Outcome::Doubtful { reason, doubt: UnclearFailure { can_ping: false, ..doubt } }
+                }
                 _ => outcome,
             }
         })
@@ -117,11 +119,11 @@ impl SimulatedCaller {
             *state.calls_to.entry(self.instance).or_default() += usize::from(!places.is_empty());
             (own.unwrap_or(state.trouble), state.away_until[self.instance] > Instant::now(), takes)
         };
-        if trouble == Trouble::Down || is_away {
+        if trouble == ConsumerTrouble::Down || is_away {
             sleep(Duration::from_millis(1)).await;
             return Err(CallError::Connect { address: address(), reason: "connection refused".to_owned() });
         }
-        if trouble == Trouble::Hangs {
+        if trouble == ConsumerTrouble::Hangs {
             // A message that hangs alone between two answered pings is charged.
             world.lock().blamed.extend((places.len() == 1).then(|| places[0]));
             sleep(world.call_timeout).await;
@@ -161,15 +163,15 @@ impl SimulatedCaller {
         }
     }
 
-    fn answer(&self, trouble: Trouble, places: &[Place]) -> Result<i32, Misbehavior> {
+    fn answer(&self, trouble: ConsumerTrouble, places: &[Place]) -> Result<i32, Misbehavior> {
         let world = &self.broker.world;
         let mut state = world.lock();
         match trouble {
-            Trouble::FailsAll => {
+            ConsumerTrouble::FailsAll => {
                 state.blamed.extend((places.len() == 1).then(|| places[0]));
                 return Err(Misbehavior::MinusOne);
             }
-            Trouble::Busy => return Ok(-2),
+            ConsumerTrouble::Busy => return Ok(-2),
             _ => {}
         }
         let met = state.meets(places);

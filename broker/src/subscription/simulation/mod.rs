@@ -39,7 +39,7 @@ use tokio_util::task::TaskTracker;
 
 use self::table::{FaultyTable, check_record};
 use self::waiting::SharedJobs;
-use self::world::{Fate, Incarnation, MAX_INSTANCES, Misbehavior, Place, Ticks, Trouble, World};
+use self::world::{ConsumerTrouble, Fate, Incarnation, MAX_INSTANCES, Misbehavior, Place, Ticks, World};
 use crate::cluster::{Lease, Ownership};
 use crate::explain::state_of;
 use crate::memory::DeliveryBudget;
@@ -54,7 +54,8 @@ const QUEUE: &str = "q";
 const NAME: &str = "s";
 const PARTITIONS: i16 = 2;
 const ORDERINGS: [MessageOrder; 3] = [MessageOrder::Partition, MessageOrder::Key, MessageOrder::None];
-const TROUBLES: [Trouble; 4] = [Trouble::Down, Trouble::Hangs, Trouble::FailsAll, Trouble::Busy];
+const TROUBLES: [ConsumerTrouble; 4] =
+    [ConsumerTrouble::Down, ConsumerTrouble::Hangs, ConsumerTrouble::FailsAll, ConsumerTrouble::Busy];
 /// Longer than anything takes once the trouble is over.
 const PATIENCE: Duration = Duration::from_secs(4 * 3600);
 
@@ -430,7 +431,7 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
             5..9 => {
                 simulation.world.lock().trouble = TROUBLES[random.usize(0..4)];
                 sleep(Duration::from_millis(random.u64(0..120_000))).await;
-                simulation.world.lock().trouble = Trouble::None;
+                simulation.world.lock().trouble = ConsumerTrouble::None;
             }
             _ => {
                 let fates: Vec<Fate> = (0..random.usize(1..40)).map(|_| any_fate(&mut random)).collect();

@@ -37,7 +37,7 @@ fn letters(simulation: &Simulation) -> usize {
 fn restarts_and_redeployments_during_an_outage_add_no_dead_letters() {
     for ordering in ORDERINGS {
         for (trouble, has_proxy, expected) in
-            [(Trouble::Down, true, 0), (Trouble::Hangs, true, 0), (Trouble::FailsAll, false, 10)]
+            [(ConsumerTrouble::Down, true, 0), (ConsumerTrouble::Hangs, true, 0), (ConsumerTrouble::FailsAll, false, 10)]
         {
             on_own_clock(async {
                 let mut simulation = start(ordering, 2, has_proxy).await;
@@ -55,7 +55,7 @@ fn restarts_and_redeployments_during_an_outage_add_no_dead_letters() {
                     *fate = Fate::Flaky(1, Misbehavior::MinusOne);
                 }
                 simulation.world.lock().fates = state;
-                simulation.world.lock().trouble = Trouble::None;
+                simulation.world.lock().trouble = ConsumerTrouble::None;
                 deliver(&simulation).await;
                 assert_eq!(letters(&simulation), expected, "{ordering:?} {trouble:?}");
             });
@@ -71,7 +71,7 @@ fn a_bad_instance_loses_its_partitions_and_gets_them_back() {
                 let simulation = start(ordering, 2, has_proxy).await;
                 simulation.world.lock().instances.insert(0, trouble);
                 for _ in 0..10 {
-                    let limit = Duration::from_secs(if trouble == Trouble::Hangs { 35 } else { 4 });
+                    let limit = Duration::from_secs(if trouble == ConsumerTrouble::Hangs { 35 } else { 4 });
                     assert!(deliver(&simulation).await < limit, "{ordering:?} {trouble:?} {has_proxy}");
                     sleep(Duration::from_secs(7)).await;
                 }
@@ -92,7 +92,7 @@ fn a_rolling_deployment_stalls_for_about_two_seconds_at_most() {
         on_own_clock(async {
             let simulation = start(MessageOrder::Partition, 2, has_proxy).await;
             for instance in [0, 1, 0, 1] {
-                simulation.world.lock().instances = [(instance, Trouble::Down)].into();
+                simulation.world.lock().instances = [(instance, ConsumerTrouble::Down)].into();
                 for _ in 0..20 {
                     assert!(deliver(&simulation).await < Duration::from_millis(2500), "proxy: {has_proxy}");
                     sleep(Duration::from_secs(5)).await;
@@ -105,7 +105,7 @@ fn a_rolling_deployment_stalls_for_about_two_seconds_at_most() {
 #[test]
 fn a_success_wakes_the_messages_that_wait_for_the_endpoint() {
     for ordering in ORDERINGS {
-        for trouble in [Trouble::Busy, Trouble::Down] {
+        for trouble in [ConsumerTrouble::Busy, ConsumerTrouble::Down] {
             on_own_clock(async {
                 let simulation = start(ordering, 1, true).await;
                 simulation.world.lock().trouble = trouble;
@@ -113,7 +113,7 @@ fn a_success_wakes_the_messages_that_wait_for_the_endpoint() {
                     simulation.put(partition, &[Fate::Good; 15]);
                 }
                 sleep(Duration::from_secs(135)).await;
-                simulation.world.lock().trouble = Trouble::None;
+                simulation.world.lock().trouble = ConsumerTrouble::None;
                 assert!(deliver(&simulation).await < Duration::from_secs(4), "{ordering:?} {trouble:?}");
             });
         }

@@ -30,7 +30,7 @@ fn run_schedules(first: u64, many: u64) {
 }
 
 /// A day of trouble with everything as it is without options. Returns letters, calls with messages and empty ones.
-async fn day(trouble: Trouble, ordering: MessageOrder) -> (usize, u64, u64) {
+async fn day(trouble: ConsumerTrouble, ordering: MessageOrder) -> (usize, u64, u64) {
     let mut options = SubscriptionOptions { ordering, ..SubscriptionOptions::default() };
     if ordering == MessageOrder::Key {
         // Tracking 2,000 separate messages for a day is slow in a debug build.
@@ -49,7 +49,7 @@ async fn day(trouble: Trouble, ordering: MessageOrder) -> (usize, u64, u64) {
     }
     let (letters, calls, empty) = {
         let mut state = simulation.world.lock();
-        state.trouble = Trouble::None;
+        state.trouble = ConsumerTrouble::None;
         (state.letters.len(), state.calls, state.empty_calls)
     };
     let began = Instant::now();
@@ -66,7 +66,7 @@ const CALLS_A_DAY: u64 = 24 * 60 * 2 + 500;
 #[ignore = "slow"]
 fn a_day_of_silence_dead_letters_nothing() {
     for ordering in ORDERINGS {
-        for trouble in [Trouble::Down, Trouble::Hangs, Trouble::Busy] {
+        for trouble in [ConsumerTrouble::Down, ConsumerTrouble::Hangs, ConsumerTrouble::Busy] {
             let (letters, calls, empty) = on_own_clock(day(trouble, ordering));
             println!("{trouble:?} {ordering:?}: {letters} letters, {calls} calls, {empty} empty ones");
             assert_eq!(letters, 0, "{trouble:?} {ordering:?}");
@@ -83,7 +83,7 @@ fn a_day_of_silence_dead_letters_nothing() {
 #[ignore = "slow"]
 fn a_day_of_failures_dead_letters_ten() {
     for ordering in ORDERINGS {
-        let (letters, calls, empty) = on_own_clock(day(Trouble::FailsAll, ordering));
+        let (letters, calls, empty) = on_own_clock(day(ConsumerTrouble::FailsAll, ordering));
         println!("{ordering:?}: {letters} letters, {calls} calls, {empty} empty ones");
         assert_eq!(letters, 10, "{ordering:?}");
         assert!(calls < CALLS_A_DAY * 2, "{ordering:?}: {calls} calls");
@@ -126,7 +126,7 @@ fn a_checkpoint_that_passes_a_message_is_found_out() {
     on_own_clock(async {
         let mut simulation = Simulation::new(3, SubscriptionOptions::default(), true);
         simulation.restart().await;
-        simulation.world.lock().trouble = Trouble::Down;
+        simulation.world.lock().trouble = ConsumerTrouble::Down;
         simulation.put(0, &[Fate::Good; 10]);
         let ids: Vec<MessageId> = simulation.world.lock().fates.keys().map(|(_, id)| *id).collect();
         simulation.broker().subscription.worker(0).unwrap().seek(Checkpoint::at(ids[4]));
@@ -140,11 +140,11 @@ fn after_all_endpoints_were_down_either_one_can_take_over() {
     for returning in 0..2 {
         on_own_clock(async {
             let mut simulation = Simulation { instances: 2, ..Simulation::new(1, SubscriptionOptions::default(), true) };
-            simulation.world.lock().trouble = Trouble::Down;
+            simulation.world.lock().trouble = ConsumerTrouble::Down;
             simulation.restart().await;
             simulation.put(0, &[Fate::Good; 5]);
             sleep(Duration::from_secs(300)).await;
-            simulation.world.lock().instances.insert(returning, Trouble::None);
+            simulation.world.lock().instances.insert(returning, ConsumerTrouble::None);
             sleep(Duration::from_secs(40)).await;
             assert_eq!(simulation.unfinished(), 0, "endpoint {returning}");
         });

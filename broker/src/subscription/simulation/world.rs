@@ -45,7 +45,7 @@ pub(super) enum Fate {
 
 /// What is wrong with the consumer as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum ConsumerTrouble {
     None,
     Down,
     Hangs,
@@ -68,9 +68,9 @@ pub(super) type LaneName = (i16, usize);
 pub(super) struct State {
     pub(super) random: fastrand::Rng,
     pub(super) fates: BTreeMap<Place, Fate>,
-    pub(super) trouble: Trouble,
+    pub(super) trouble: ConsumerTrouble,
     /// Instances whose trouble differs from that.
-    pub(super) instances: HashMap<usize, Trouble>,
+    pub(super) instances: HashMap<usize, ConsumerTrouble>,
     pub(super) calls_to: HashMap<usize, usize>,
     /// A proxy accepts every connection, and answers for a consumer that does not.
     pub(super) has_proxy: bool,
@@ -131,7 +131,7 @@ impl World {
         let state = State {
             random: fastrand::Rng::with_seed(seed),
             fates: BTreeMap::new(),
-            trouble: Trouble::None,
+            trouble: ConsumerTrouble::None,
             instances: HashMap::new(),
             calls_to: HashMap::new(),
             has_proxy: false,

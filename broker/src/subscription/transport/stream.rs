@@ -17,7 +17,7 @@ use super::contract::{Connector, EndpointKind, Outgoing, PingError, Transport};
 use super::frames::Push;
 use super::job::{Job, Report};
 use super::link::{Link, Lost};
-use crate::subscription::outcome::{Doubt, Outcome};
+use crate::subscription::outcome::{Outcome, UnclearFailure};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A push that a worker has not answered after this long becomes a [`Job`].
@@ -132,7 +132,7 @@ impl Pusher {
             call.may_free.store(true, Release);
         }
         let doubtful = |reason, has_timed_out| {
-            let doubt = Doubt { has_timed_out, may_be_too_large: has_timed_out, can_ping: true };
+            let doubt = UnclearFailure { has_timed_out, may_be_too_large: has_timed_out, can_ping: true };
             Outcome::Doubtful { reason, doubt }
         };
         let is_last_attempt = call.and_then(|call| call.is_last_attempt);

@@ -11,7 +11,7 @@ use hqueue_protocol::tls::WriteProgress;
 
 use super::contract::{CONNECTION_BYTES, Connector, Outgoing, PROBE_TIMEOUT, PingError, TLS_BYTES, Transport};
 use super::spec::EndpointSpec;
-use crate::subscription::outcome::{Doubt, Outcome};
+use crate::subscription::outcome::{Outcome, UnclearFailure};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -91,7 +91,8 @@ pub fn outcome_of(result: Result<i32, CallError>, sent: u32, describe: impl FnOn
         Err(error) if error.is_connect() || error.is_undetected() => Outcome::Unsent(describe(&error)),
         Err(error) => {
             let has_timed_out = error.is_timeout();
-            let doubt = Doubt { has_timed_out, may_be_too_large: has_timed_out || error.may_be_too_large(), can_ping: true };
+            let doubt =
+                UnclearFailure { has_timed_out, may_be_too_large: has_timed_out || error.may_be_too_large(), can_ping: true };
             Outcome::Doubtful { reason: describe(&error), doubt }
         }
     }

@@ -13,7 +13,7 @@ use hqueue_protocol::tls::WriteProgress;
 use http::StatusCode;
 
 use super::contract::{CONNECTION_BYTES, Connector, EndpointKind, Outgoing, PingError, TLS_BYTES, Transport};
-use crate::subscription::outcome::{AcceptedRequest, Doubt, Outcome};
+use crate::subscription::outcome::{AcceptedRequest, Outcome, UnclearFailure};
 use crate::time::Moment;
 use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, excerpt};
 
@@ -84,7 +84,7 @@ impl Webhook {
             Err(error) => {
                 let reason = format!("{}: {error}", self.address);
                 let has_timed_out = matches!(error, PostError::Timeout(_));
-                let doubt = Doubt { has_timed_out, may_be_too_large: !self.is_raw, can_ping: false };
+                let doubt = UnclearFailure { has_timed_out, may_be_too_large: !self.is_raw, can_ping: false };
                 let is_unsent = matches!(error, PostError::Connect(_));
                 return Some(if is_unsent { Outcome::Unsent(reason) } else { Outcome::Doubtful { reason, doubt } });
             }
@@ -110,9 +110,9 @@ impl Webhook {
             StatusCode::GONE => Outcome::Gone(reason),
             StatusCode::PAYLOAD_TOO_LARGE if messages > 1 => Outcome::TooLarge(format!("{reason}; sending smaller batches")),
             _ if status.is_redirection() => {
-                Outcome::Doubtful { reason: format!("{reason}; redirects are not followed"), doubt: Doubt::default() }
+                Outcome::Doubtful { reason: format!("{reason}; redirects are not followed"), doubt: UnclearFailure::default() }
             }
-            _ if may_be_an_outage(status) => Outcome::Doubtful { reason: reason + &body, doubt: Doubt::default() },
+            _ if may_be_an_outage(status) => Outcome::Doubtful { reason: reason + &body, doubt: UnclearFailure::default() },
             _ => Outcome::Failed(reason + &body),
         })
     }

@@ -41,7 +41,7 @@ pub(super) struct CallReport<'a> {
 }
 
 #[derive(Debug)]
-pub(super) struct Account {
+pub(super) struct EndingRecorder {
     context: Arc<WorkerContext>,
     partition: i16,
     /// The expired and the damaged messages that have yet to be logged. Many scans can share one line.
@@ -51,7 +51,7 @@ pub(super) struct Account {
     pub(super) stale: Vec<(RangeInclusive<MessageId>, Stale)>,
 }
 
-impl Account {
+impl EndingRecorder {
     pub(super) const fn new(context: Arc<WorkerContext>, partition: i16) -> Self {
         Self { context, partition, unlogged: (0, 0), uncounted: None, stale: Vec::new() }
     }

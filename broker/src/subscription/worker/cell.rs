@@ -13,7 +13,7 @@ use hqueue_protocol::id::MessageId;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::account::Account;
+use super::account::EndingRecorder;
 use super::context::WorkerContext;
 use super::read::Reading;
 use super::state::WorkerState;
@@ -141,7 +141,7 @@ fn awaken(
     let mut memory = context.footprint.charge();
     // A worker without a filter never rests, so its subscriber is charged for this all the time.
     memory.set(if filter.is_selective() { Size::WORKER_STATE } else { Size::default() });
-    let account = Account::new(Arc::clone(context), partition);
+    let account = EndingRecorder::new(Arc::clone(context), partition);
     let reading = Reading::new(filter, resting.epoch);
     let mut state = WorkerState::new(delivery, account, checkpoint, reading, Lookahead::new(Arc::clone(&context.lookahead)));
     state.checkpoint.set_past(past);

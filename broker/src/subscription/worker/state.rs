@@ -8,7 +8,7 @@ use hqueue_metadata::{Checkpoint, Discards};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
-use super::account::{Account, Circumstances};
+use super::account::{Circumstances, EndingRecorder};
 use super::backlog::Counting;
 use super::backlog::uncounted::Uncounted;
 use super::commands::CommandState;
@@ -40,13 +40,13 @@ pub(super) struct WorkerState {
     is_closed: bool,
     lookahead: Lookahead,
     cached_bytes: usize,
-    account: Account,
+    account: EndingRecorder,
 }
 
 impl WorkerState {
     pub(super) fn new(
         delivery: Delivery,
-        account: Account,
+        account: EndingRecorder,
         checkpoint: Checkpoint,
         reading: Reading,
         lookahead: Lookahead,

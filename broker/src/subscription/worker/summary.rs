@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::progress::RecordDamage;
 use super::state::WorkerState;
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::report::{Doubt, InFlightCall, Standing};
+use crate::subscription::report::{InFlightCall, Standing, StandingDoubt};
 use crate::time::Moment;
 
 /// `status` lists this many keys for each reason to be held back.
@@ -116,7 +116,7 @@ impl WorkerState {
         let replayed = self.checkpoint.past().replayed.filter(|replayed| replayed.from <= id.timestamp);
         Standing {
             is_finished: message.is_finished,
-            doubt: self.takeover.doubt_about(id, self.delivery.hold()).or(is_unread.then_some(Doubt::Record)),
+            doubt: self.takeover.doubt_about(id, self.delivery.hold()).or(is_unread.then_some(StandingDoubt::Record)),
             replayed: replayed.map(|replayed| Moment(replayed.at)),
             is_after_checkpoint: id > report.checkpoint.id,
             began: self.checkpoint.current().began,

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::workload::{Figures, Message, Pool, Workload};
-use crate::subscription::outcome::{Doubt, Outcome};
+use crate::subscription::outcome::{Outcome, UnclearFailure};
 use crate::subscription::transport::{Connector, EndpointKind, EndpointSpec, Outgoing, PingError, Transport, Transports};
 use crate::time::Moment;
 
@@ -121,7 +121,7 @@ impl Socket {
                 figures.timeouts += 1;
                 self.thread = None;
                 let may_be_too_large = !receiver.workload.is_raw;
-                let doubt = Doubt { has_timed_out: true, may_be_too_large, can_ping: !self.is_http() };
+                let doubt = UnclearFailure { has_timed_out: true, may_be_too_large, can_ping: !self.is_http() };
                 Err(Outcome::Doubtful { reason: "timeout".to_owned(), doubt })
             }
         }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Applied, Claim, ClaimEvent, Demand, Event, Finished, Reply, Request, TopicRuns, Unadopted};
+use hqueue_delivery::{
+    Action, Applied, ClaimEvent, Demand, Event, Finished, Reply, Request, TakeoverClaim, TopicRuns, Unadopted,
+};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::StoreError;
@@ -41,7 +43,7 @@ pub(super) async fn claim_job<T>(
 ) -> Result<T, Unadopted> {
     let _one_at_a_time = worker.context.adopting.lock().await;
     refuse_stale_name(&worker.lock(), job)?;
-    let claim = Claim::Running { ids: &job.ids, attempt: job.attempt, epoch: job.epoch, has_ended: job.has_ended() };
+    let claim = TakeoverClaim::Running { ids: &job.ids, attempt: job.attempt, epoch: job.epoch, has_ended: job.has_ended() };
     Claimant::open(worker, claim).run(start).await?.ok_or(Unadopted::Never)
 }
 
@@ -70,7 +72,7 @@ pub(super) async fn claim_results(
         return (0, None);
     }
     let _one_at_a_time = worker.context.adopting.lock().await;
-    let mut claimant = Claimant::open(worker, Claim::Finished { results, running });
+    let mut claimant = Claimant::open(worker, TakeoverClaim::Finished { results, running });
     let refusal = claimant.run(|_, _| ()).await.err();
     (claimant.consumed, refusal)
 }
@@ -82,7 +84,7 @@ pub(super) async fn await_regrouping(worker: &Arc<SubscriptionWorker>, limit: Du
 }
 
 impl<'a> Claimant<'a> {
-    fn open(worker: &'a Arc<SubscriptionWorker>, claim: Claim<'_>) -> Self {
+    fn open(worker: &'a Arc<SubscriptionWorker>, claim: TakeoverClaim<'_>) -> Self {
         worker.update(|state| state.handle(Event::Claim(ClaimEvent::Opened(claim))));
         Self { worker, scanner: None, fetched: None, consumed: 0 }
     }

@@ -26,7 +26,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use self::call_results::Outlasting;
-use crate::subscription::report::Doubt;
+use crate::subscription::report::StandingDoubt;
 
 /// If no worker has returned within the default `--worker-timeout`, none is likely to be running a job.
 const RETURN_TIME: Duration = Duration::from_secs(30);
@@ -77,13 +77,13 @@ impl Takeover {
     }
 
     /// Why a consumer may yet report that this message is running or finished.
-    pub fn doubt_about(&self, id: MessageId, hold: &Hold) -> Option<Doubt> {
+    pub fn doubt_about(&self, id: MessageId, hold: &Hold) -> Option<StandingDoubt> {
         let awaited_since = self.released.unwrap_or(self.began);
         let is_deserted = hold.is_due() && !hold.awaits_former_calls() && awaited_since.elapsed() >= RETURN_TIME;
         if is_deserted || !hold.may_hear_of(id) {
             return None;
         }
-        Some(if hold.lists(id) { Doubt::Running } else { Doubt::Takeover })
+        Some(if hold.lists(id) { StandingDoubt::Running } else { StandingDoubt::Takeover })
     }
 
     pub fn on_job_released(&mut self) {
