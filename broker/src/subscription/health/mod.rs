@@ -7,6 +7,8 @@ mod streak;
 mod tasks;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod verdict_tests;
 
 pub use judge::{Case, judge};
 pub use policy::HealthPolicy;

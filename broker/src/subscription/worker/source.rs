@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_delivery::{Capacity, Event, Failure, HoldEvent, MessageState, Reply, TaskPolicy, Unadopted};
+use hqueue_delivery::{Capacity, Event, HoldEvent, MessageState, Reply, TaskPolicy, Unadopted};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use super::takeover::call_results;
 use super::turn::take_turn;
 use crate::subscription::endpoint::{Batch, NoBatch, Slot, Source};
 use crate::subscription::flow::TransitPermit;
-use crate::subscription::outcome::{Exchange, Outcome};
+use crate::subscription::outcome::{Exchange, Outcome, tried_once};
 use crate::subscription::report::{Call, InFlightCall};
 use crate::subscription::transport::NamedJob;
 use crate::time::Moment;
@@ -256,17 +256,4 @@ impl Source for SubscriptionWorker {
 
 fn unsent(batch: &Batch, reply: Reply) -> Event<'static> {
     Event::Completed { call: batch.call, reply, error: "", time_left: Duration::MAX, task: TaskPolicy::default() }
-}
-
-/// A redriven message is not sent again after a failure that the handler may have seen, whoever was to blame for it.
-const fn tried_once(outcome: &Outcome, exchange: &Exchange, reply: Reply) -> Reply {
-    match outcome {
-        // Each message had a request of its own, so the failure is that of the first.
-        Outcome::Failed(_) | Outcome::Doubtful { .. } if exchange.single_began.is_some() => Reply::Rejected,
-        Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::TooLarge(_) | Outcome::Lost(_) | Outcome::Doubtful { .. } => {
-            Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_spared: false, is_crash: false })
-        }
-        Outcome::Unsent(_) => Reply::Inconclusive,
-        _ => reply,
-    }
 }
