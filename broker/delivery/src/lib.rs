@@ -33,8 +33,9 @@
 //!
 //! To follow a failed job from the reply to its dead letter:
 //!
-//! 1. `machine.rs` gets [`Event::Completed`] with [`Reply::Failed`], and passes it to `Replies::apply` in `fail/replies.rs`.
-//! 2. `decline_first` there blames the call's first message. Through `verdict`, `RetryState::on_failure` in `fail/retry.rs` counts the
+//! 1. The caller asks [`judge`] whether the failure counts. `machine.rs` gets [`Event::Completed`] with that [`Reply::Failed`], and passes
+//!    it to `Replies::apply` in `fail/replies.rs`.
+//! 2. `decline_first` there blames the call's first message. Through `effect_of`, `RetryState::on_failure` in `fail/retry.rs` counts the
 //!    attempt and chooses the backoff. Both are kept in the lane's *setback* (`lanes/setback.rs`).
 //! 3. After every change, `Lane::class_under` in `lanes/lane.rs` derives what the lane waits for. Once the backoff has passed, its class
 //!    is `RETRY`, or `FAILED` if the failure was no attempt, and `choose/selector.rs` gives it another call.
@@ -76,7 +77,7 @@
 //! | `choose` | The next call and the next read |
 //! | `shares` | Which task and partition get a free slot |
 //! | `read` | Sorting what was read into lanes, and the checkpoint |
-//! | `fail` | Replies, backoff and poison |
+//! | `fail` | Whether a failure counts; replies, backoff and poison |
 //! | `record` | Loading, writing, eviction and the format |
 //! | `lanes` | What waits, and what is in a call |
 //! | `call`, `chunk`, `ending`, `epoch`, `ids`, `phase`, `tasks` | Types that several of these share |
@@ -116,8 +117,10 @@ pub use ending::{Ending, How, IdRanges, LogStart, Loss, UnreadLoss};
 pub use endpoints::EndpointIds;
 pub use epoch::Epoch;
 pub use event::{Action, Demand, Event, Losses, Need, Start};
+#[cfg(any(test, feature = "checks"))]
+pub use fail::FORGIVES_LAST_ATTEMPTS;
 pub use fail::skips::Swept;
-pub use fail::{Letter, MAX_OUTAGE_DELAY};
+pub use fail::{AttemptLimit, FailureCause, FailureFacts, FailureOrigin, Grounds, Letter, MAX_OUTAGE_DELAY, Verdict, judge};
 #[cfg(any(test, feature = "checks"))]
 pub use lanes::MISCOUNTS_FAILURES;
 pub use lanes::{LANE_BYTES, Parallelism, Selection};
@@ -133,7 +136,9 @@ pub use report::{
     TaskLoad, Whereabouts, Workload,
 };
 pub use shares::{Bid, Decision, Shares};
-pub use takeover::{Applied, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery, TakeoverClaim};
+pub use takeover::{
+    Applied, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery, ReportedLetter, TakeoverClaim,
+};
 pub use tasks::{
     Grant, Recipient, Roster, Share, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted, has_task_outages,
 };

@@ -664,6 +664,7 @@ impl Delivery {
             cursor: &self.cursor,
             phase: self.phase,
             poison: self.poison,
+            has_task_outages: self.retry.has_task_outages(),
             checkpoint: self.floor.mark(),
             allowance: self.allowance,
             can_read,

@@ -19,8 +19,8 @@
 //! # A failed job
 //!
 //! 1. The consumer reports its handler's error, and `transport` returns that as the call's `Outcome`.
-//! 2. `endpoint/conclusion.rs` ends the call, and `health` turns the outcome into a `Reply`. It decides whether the failure is an
-//!    *attempt*, which counts toward the job's limit, or the fault of the endpoint.
+//! 2. `endpoint/conclusion.rs` ends the call, and `health` turns the outcome into a `Reply`. It asks
+//!    [`hqueue_delivery::judge`] whether the failure is an *attempt*, which counts toward the job's limit.
 //! 3. `worker/source.rs` gives the reply to the partition's `Delivery`, which sends the job again after a backoff. Only the messages that
 //!    are ordered after it wait with it. `worker/progress/` stores the attempts and the due time, so that they survive a restart.
 //! 4. After the last attempt, `worker/dead_letters/` copies the job to the dead-letter queue. The checkpoint can pass the job once that
@@ -42,7 +42,7 @@
 //! | `transport` | Thrift calls, streams and webhooks, behind one trait |
 //! | `checkpoint`, `records` | Stored progress: the checkpoint node, and the table of waiting messages |
 //! | `flow` | The number and size of calls, by a policy for each kind of endpoint; windows, rates and memory |
-//! | `health` | Whether an endpoint works, and whether a failure counts against its message |
+//! | `health` | Whether an endpoint works, and the facts by which a failure is judged |
 //! | `report` | Counters, history and errors |
 //! | `gate`, `letter`, `outcome` | Types that several of these share |
 //!

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use hqueue_delivery::{Failure, Reply};
 pub use hqueue_delivery::{MAX_OUTAGE_DELAY, Unaccepted};
 use hqueue_protocol::id::MessageId;
 
@@ -117,18 +116,5 @@ impl Outcome {
             | Self::Doubtful { reason, .. }
             | Self::Unsent(reason) => Some(reason),
         }
-    }
-}
-
-/// A redriven message is not sent again after a failure that the handler may have seen, whoever was to blame for it.
-pub const fn tried_once(outcome: &Outcome, exchange: &Exchange, reply: Reply) -> Reply {
-    match outcome {
-        // Each message had a request of its own, so the failure is that of the first.
-        Outcome::Failed(_) | Outcome::Doubtful { .. } if exchange.single_began.is_some() => Reply::Rejected,
-        Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::TooLarge(_) | Outcome::Lost(_) | Outcome::Doubtful { .. } => {
-            Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_spared: false, is_crash: false })
-        }
-        Outcome::Unsent(_) => Reply::Inconclusive,
-        _ => reply,
     }
 }

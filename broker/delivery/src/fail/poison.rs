@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hqueue_metadata::{OnPoison, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 
+use super::judge::AttemptLimit;
 use crate::ids::{Mark, Ordinal, Run, id_of, ordinal};
 use crate::lanes::{Calls, Class, GIVEN_UP, Kind, Lane, LaneId, Lanes};
 use crate::tasks::TaskPolicy;
@@ -21,7 +22,7 @@ pub struct Letter {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Poison {
-    pub(super) max_attempts: u32,
+    pub limit: AttemptLimit,
     on_poison: OnPoison,
     /// False for subscribers of a dead-letter queue.
     can_dead_letter: bool,
@@ -29,10 +30,11 @@ pub struct Poison {
 
 impl Poison {
     /// For redriven messages, which are given up after their first attempt.
-    pub const ONE_ATTEMPT: Self = Self { max_attempts: 1, on_poison: OnPoison::DeadLetter, can_dead_letter: true };
+    pub const ONE_ATTEMPT: Self =
+        Self { limit: AttemptLimit::of_subscriber(1), on_poison: OnPoison::DeadLetter, can_dead_letter: true };
 
     pub const fn new(options: &SubscriptionOptions, can_dead_letter: bool) -> Self {
-        Self { max_attempts: options.max_attempts, on_poison: options.on_poison, can_dead_letter }
+        Self { limit: AttemptLimit::of_subscriber(options.max_attempts), on_poison: options.on_poison, can_dead_letter }
     }
 
     pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
@@ -41,11 +43,8 @@ impl Poison {
 
     /// A task's own attempts end in a dead letter, as they do where the SDK has to count them and reject the job.
     pub fn for_task(self, task: &TaskPolicy) -> Self {
-        task.attempts.map_or(self, |max_attempts| Self { max_attempts, on_poison: OnPoison::DeadLetter, ..self })
-    }
-
-    pub const fn is_last(self, attempt: u32) -> bool {
-        attempt >= self.max_attempts
+        let on_poison = if task.attempts.is_some() { OnPoison::DeadLetter } else { self.on_poison };
+        Self { limit: self.limit.for_task(task.attempts), on_poison, ..self }
     }
 
     pub fn blocks(self) -> bool {

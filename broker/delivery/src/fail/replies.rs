@@ -45,7 +45,7 @@ impl Rest {
 
 /// What an unsuccessful call means for its first message, and for the rest.
 #[derive(Clone, Copy, Debug)]
-struct Verdict {
+struct Effect {
     history: History,
     wait: Option<Wait>,
     rest: Rest,
@@ -181,10 +181,10 @@ impl Replies<'_> {
             }
             let was_suspect = lane.history() == History::Suspect;
             let trouble = lane.setback().trouble.get_or_insert_default();
-            let Verdict { history, wait, rest } = verdict(reply, trouble, retry, task, may_overtake, was_suspect, now);
+            let Effect { history, wait, rest } = effect_of(reply, trouble, retry, task, may_overtake, was_suspect, now);
             // Unless rejected, a message is only poison once it has failed alone.
             let is_poison = matches!(reply, Reply::Failed(failure) if failure.is_attempt && is_alone)
-                && trouble.attempts >= poison.max_attempts;
+                && poison.limit.is_last(trouble.attempts);
             lane.mark(history, first + 1);
             if is_poison || reply == Reply::Rejected {
                 poison.give_up(lane, !is_poison, error);
@@ -236,7 +236,7 @@ fn finish(call: &mut OpenCall, count: u32, lanes: &mut Lanes, mut pacer: Option<
 }
 
 /// Counts a reply against the message that has led its call, and chooses the waits.
-fn verdict(
+fn effect_of(
     reply: Reply,
     trouble: &mut FailureCounts,
     retry: &mut RetryState,
@@ -244,15 +244,15 @@ fn verdict(
     may_overtake: bool,
     was_suspect: bool,
     now: Instant,
-) -> Verdict {
+) -> Effect {
     match reply {
         Reply::Failed(failure) => {
             let backoff = retry.on_failure(trouble, failure, task, now);
-            Verdict { history: History::Suspect, wait: Some(backoff), rest: Rest::SUSPECT }
+            Effect { history: History::Suspect, wait: Some(backoff), rest: Rest::SUSPECT }
         }
         Reply::Rejected => {
             trouble.attempts = trouble.attempts.saturating_add(1);
-            Verdict { history: History::Suspect, wait: None, rest: Rest::UNAFFECTED }
+            Effect { history: History::Suspect, wait: None, rest: Rest::UNAFFECTED }
         }
         Reply::Busy { has_evidence } => {
             let wait = Some(retry.on_busy(trouble, has_evidence, task.topic, now));
@@ -262,20 +262,20 @@ fn verdict(
                 retry.isolate(trouble);
             }
             let history = if is_split { History::Suspect } else { History::Deferred };
-            Verdict { history, wait: None, rest: Rest { history, wait } }
+            Effect { history, wait: None, rest: Rest { history, wait } }
         }
         Reply::Deferred(wait) => {
             trouble.is_postponed = true;
             let wait = Wait::new(now + wait.clamp(MIN_POSTPONE, MAX_POSTPONE), Wake::default());
-            Verdict { history: History::Deferred, wait: Some(wait), rest: Rest::UNAFFECTED }
+            Effect { history: History::Deferred, wait: Some(wait), rest: Rest::UNAFFECTED }
         }
         Reply::Lost => {
             retry.on_loss(trouble, now);
-            Verdict { history: History::Suspect, wait: None, rest: Rest::SUSPECT }
+            Effect { history: History::Suspect, wait: None, rest: Rest::SUSPECT }
         }
-        Reply::KeptApart => Verdict { history: History::Suspect, wait: Some(retry.apart_wait(now)), rest: Rest::UNAFFECTED },
+        Reply::KeptApart => Effect { history: History::Suspect, wait: Some(retry.apart_wait(now)), rest: Rest::UNAFFECTED },
         Reply::All | Reply::First(_) | Reply::Inconclusive => {
-            Verdict { history: History::Clean, wait: None, rest: Rest::UNAFFECTED }
+            Effect { history: History::Clean, wait: None, rest: Rest::UNAFFECTED }
         }
     }
 }

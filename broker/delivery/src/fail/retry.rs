@@ -89,6 +89,10 @@ impl RetryState {
         Backoff::new(self.min, self.max.min(MAX_OUTAGE_DELAY))
     }
 
+    pub const fn has_task_outages(&self) -> bool {
+        self.has_task_outages
+    }
+
     pub const fn outages(&self) -> &Outages {
         &self.outages
     }

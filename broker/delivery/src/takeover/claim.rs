@@ -65,6 +65,7 @@ impl OpenClaim {
                 *slot = open(Subject::Results(Results::new(results, running)));
             }
             (ClaimEvent::Fetched(id, slice), Some(Self { search: Some(search), .. })) => search.fetched = Some((id, slice)),
+            (ClaimEvent::HasLetter(answer), Some(Self { subject: Subject::Results(results), .. })) => results.on_letter(answer),
             (ClaimEvent::HasLetter(None), Some(claim)) => claim.subject = Subject::Undecided,
             (ClaimEvent::HasLetter(answer), Some(Self { subject: Subject::Job(job), .. })) => job.has_letter = answer,
             (ClaimEvent::StoreFailed, Some(claim)) => claim.subject = Subject::Failed,

@@ -8,7 +8,7 @@ use hqueue_protocol::id::MessageId;
 use crate::call::Reply;
 use crate::epoch::Epoch;
 use crate::ids::{Ordinal, ordinal};
-use crate::tasks::TaskList;
+use crate::tasks::{TaskList, TopicId};
 
 /// Consecutive ids with the same timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +58,17 @@ pub struct Applied {
     pub attempts: u32,
     pub reply: Reply,
     pub source: Arc<Finished>,
+    pub letter: Option<ReportedLetter>,
+}
+
+/// A dead letter that a reported failure has made. It counts toward the limits of an outage, like that of a call.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ReportedLetter {
+    /// Nothing shows that its subscriber was working.
+    pub counts_for_subscriber: bool,
+    /// Its task, if that has outages of its own.
+    pub task: Option<TopicId>,
 }
 
 impl IdRun {

@@ -24,7 +24,7 @@ mod search;
 mod skipped;
 
 pub use claim::{ClaimEvent, OpenClaim, TakeoverClaim};
-pub use finished::{Applied, End, Finished, IdRun, Proof};
+pub use finished::{Applied, End, Finished, IdRun, Proof, ReportedLetter};
 pub use hold::{Hold, HoldEvent, JOB_GRACE, Recovery};
 pub use listing::Jobs;
 pub use search::{Found, Scope};

@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
 
-use super::finished::{Applied, End, Finished};
+use super::finished::{Applied, End, Finished, ReportedLetter};
 use super::search::{Found, MAX_EVICTION_WAITS, Scope, Search, Step};
 use super::skipped::clear_way;
-use crate::call::{Failure, Reply};
+use crate::call::Reply;
 use crate::choose::adoption::Unadopted;
-use crate::fail::{Poison, poison};
+use crate::fail::{FailureCause, FailureFacts, FailureOrigin, Grounds, Poison, Verdict, judge, poison};
 use crate::ids::{Ordinal, id_of, ordinal};
-use crate::tasks::{TaskPolicy, TopicId};
+use crate::tasks::{TaskList, TaskPolicy, TopicId};
 
 /// This many results hold the state for about a millisecond.
 const RESULTS_PER_TURN: u32 = 256;
@@ -34,8 +34,19 @@ pub(super) struct Results {
     consumed_to: Ordinal,
     in_turn: u32,
     eviction_waits: u32,
-    /// Some results may fit once the lanes have been regrouped.
+    /// Some results may fit once the lanes have been regrouped, or the dead-letter queue answers.
     is_incomplete: bool,
+    /// The latest search for a dead letter, with its answer once that has come.
+    letter: Option<(MessageId, Option<bool>)>,
+    /// The dead-letter queue has not answered. It is not asked again, because the partition would wait for each question.
+    are_letters_offline: bool,
+}
+
+/// What a result means for its messages.
+struct Ruling {
+    reply: Reply,
+    task: TaskPolicy,
+    letter: Option<ReportedLetter>,
 }
 
 impl Results {
@@ -53,7 +64,21 @@ impl Results {
         // A success comes before the failures of its message, which then no longer matter.
         pending.sort_unstable_by_key(|(ids, result)| Reverse((ids.start, !result.is_consumed(), result.attempt)));
         let running = running.iter().copied().collect();
-        Self { pending, running, consumed_to, in_turn: 0, eviction_waits: 0, is_incomplete: false }
+        Self {
+            pending,
+            running,
+            consumed_to,
+            in_turn: 0,
+            eviction_waits: 0,
+            is_incomplete: false,
+            letter: None,
+            are_letters_offline: false,
+        }
+    }
+
+    pub(super) fn on_letter(&mut self, answer: Option<bool>) {
+        self.are_letters_offline |= answer.is_none();
+        self.letter = self.letter.map(|(id, _)| (id, answer));
     }
 
     pub(super) fn next(&mut self, scope: &mut Scope<'_>, search: &mut Search) -> Found {
@@ -69,7 +94,7 @@ impl Results {
             let (Ok(found) | Err(found)) = self.try_result(scope, search, ids.start, &result);
             match found {
                 Found::Result { .. } => self.eviction_waits = 0,
-                Found::Refused(_) => self.is_incomplete |= !scope.phase.reads(),
+                Found::Refused(_) => self.is_incomplete |= !scope.phase.reads() || self.are_letters_offline,
                 _ => {
                     self.pending.push((ids, result));
                     return found;
@@ -101,9 +126,12 @@ impl Results {
         found
     }
 
-    fn begin(&self, scope: &mut Scope<'_>, search: &mut Search, id: MessageId, result: &Arc<Finished>) -> Step<Found> {
+    fn begin(&mut self, scope: &mut Scope<'_>, search: &mut Search, id: MessageId, result: &Arc<Finished>) -> Step<Found> {
         clear_way(scope, search, id)?;
-        let (reply, task) = self.judge(scope, search, ordinal(id), result)?;
+        let Ruling { reply, task, letter } = match &result.end {
+            End::Reply(reply) => Ruling { reply: *reply, task: TaskPolicy::default(), letter: None },
+            End::Failed(tasks) => self.rule_on_failure(scope, search, id, result, tasks.as_deref())?,
+        };
         // The checkpoint counts a message's attempts, but only the record says that the last of them has ended it.
         let is_final = is_final(result, reply, scope.poison.for_task(&task));
         let is_next = |used: u32| result.attempt == 0 || result.attempt - 1 == used || (is_final && result.attempt == used);
@@ -121,25 +149,58 @@ impl Results {
             request.attempts -= 1;
             scope.lanes.update(lane, |lane| lane.setback().trouble.get_or_insert_default().attempts = request.attempts);
         }
-        let result = Applied { first: id, attempts: request.attempts, reply, source: Arc::clone(result) };
+        let result = Applied {
+            first: id,
+            attempts: request.attempts,
+            reply,
+            source: Arc::clone(result),
+            letter: letter.filter(|_| is_final),
+        };
         Ok(Found::Result { call: request.call, task, result: Box::new(result) })
     }
 
-    fn judge(&self, scope: &Scope<'_>, search: &Search, first: Ordinal, result: &Finished) -> Step<(Reply, TaskPolicy)> {
-        let task = match &result.end {
-            End::Reply(reply) => return Ok((*reply, TaskPolicy::default())),
-            End::Failed(None) => None,
-            End::Failed(Some(tasks)) => {
-                let slice = search.message(id_of(first))?;
-                slice.messages().flatten().next().and_then(|message| tasks.get(&TopicId::of(message.topic)).copied())
+    /// A report does not say which tasks have succeeded, or whether the former owner had given the job a place. So the last attempt of
+    /// a task's job counts only if its dead letter shows that. Otherwise the job runs once more, and that call is judged.
+    fn rule_on_failure(
+        &mut self,
+        scope: &Scope<'_>,
+        search: &Search,
+        id: MessageId,
+        result: &Finished,
+        tasks: Option<&TaskList>,
+    ) -> Step<Ruling> {
+        let mut declared = None;
+        if let Some(tasks) = tasks {
+            let topic = search.message(id)?.messages().flatten().next().map(|message| TopicId::of(message.topic));
+            declared = topic.and_then(|topic| Some((topic, *tasks.get(&topic)?)));
+        }
+        let policy = declared.map(|(_, policy)| policy).unwrap_or_default();
+        let task = declared.map(|(topic, _)| topic).filter(|_| scope.has_task_outages);
+        // A batch listener may have failed for any message of a first attempt.
+        let cause = if declared.is_some() || result.attempt > 1 { FailureCause::HandlerError } else { FailureCause::Shared };
+        let has_evidence = self.consumed_to > ordinal(id);
+        let limit = scope.poison.for_task(&policy).limit;
+        let mut facts = FailureFacts::new(FailureOrigin::Report { has_letter: false }, cause, result.attempt, limit);
+        facts.subscriber.has_evidence = has_evidence;
+        facts.task = task.map(|_| Grounds::default());
+        if !judge(facts).is_attempt() && result.messages() == 1 {
+            facts.origin = FailureOrigin::Report { has_letter: self.has_letter(id)? };
+        }
+        let verdict = judge(facts);
+        let letter = ReportedLetter { counts_for_subscriber: !has_evidence, task };
+        let letter = (verdict == Verdict::Final && !limit.is_set_by_task()).then_some(letter);
+        Ok(Ruling { reply: Reply::Failed(verdict.to_failure(has_evidence)), task: policy, letter })
+    }
+
+    fn has_letter(&mut self, id: MessageId) -> Step<bool> {
+        match self.letter {
+            Some((asked, Some(answer))) if asked == id => Ok(answer),
+            _ if self.are_letters_offline => Err(Found::Refused(Unadopted::NotYet)),
+            _ => {
+                self.letter = Some((id, None));
+                Err(Found::NeedsLetter(id))
             }
-        };
-        // A batch listener may have failed for any message of a first attempt, and an outage must make no dead letters.
-        let is_to_blame = task.is_some() || result.attempt > 1;
-        let has_evidence = self.consumed_to > first;
-        let task = task.unwrap_or_default();
-        let is_attempt = task.attempts.is_some() || !scope.poison.is_last(result.attempt) || (is_to_blame && has_evidence);
-        Ok((Reply::Failed(Failure { is_attempt, has_evidence, is_outage: false, is_spared: false, is_crash: false }), task))
+        }
     }
 }
 
@@ -147,7 +208,7 @@ impl Results {
 fn is_final(result: &Finished, reply: Reply, poison: Poison) -> bool {
     let gives_up = match reply {
         Reply::Rejected => true,
-        Reply::Failed(failure) => failure.is_attempt && poison.is_last(result.attempt),
+        Reply::Failed(failure) => failure.is_attempt && poison.limit.is_last(result.attempt),
         _ => false,
     };
     gives_up && result.attempt > 0 && result.messages() == 1

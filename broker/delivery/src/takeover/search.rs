@@ -34,6 +34,7 @@ pub struct Scope<'a> {
     pub cursor: &'a Cursor,
     pub phase: Phase,
     pub poison: Poison,
+    pub has_task_outages: bool,
     pub checkpoint: Mark,
     pub allowance: usize,
     pub can_read: bool,

@@ -233,15 +233,19 @@ fn a_failure_counts_once_and_only_as_the_next_attempt() {
 
 #[test]
 fn a_last_failure_makes_a_dead_letter_unless_it_may_be_an_outage() {
-    for (attempts, has_success, is_dead) in [(Some(1), false, true), (None, true, true), (None, false, false)] {
+    // The success of a later job says nothing about this job's task.
+    let cases =
+        [(Some(1), false, false, true), (None, true, false, false), (None, false, false, false), (None, false, true, true)];
+    for (attempts, has_success, has_letter, is_dead) in cases {
         let (mut fixture, epoch) = after_crash();
+        fixture.disk.letter = has_letter.then(|| id(1));
         fixture.options.max_attempts = 1;
         fixture.crash();
         let tasks = TaskList::from([(TopicId::of(b"t"), TaskPolicy { attempts, ..TaskPolicy::default() })]);
         let mut results = vec![result(epoch, id(1), End::Failed(Some(Arc::new(tasks))), 1)];
         results.extend(has_success.then(|| result(epoch, id(2), CONSUMED, 0)));
         apply(&mut fixture, results);
-        assert_eq!(fixture.delivery.needs(Need::Letters), is_dead, "{attempts:?} {has_success}");
+        assert_eq!(fixture.delivery.needs(Need::Letters), is_dead, "{attempts:?} {has_success} {has_letter}");
     }
 }
 

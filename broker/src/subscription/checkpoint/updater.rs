@@ -172,7 +172,8 @@ impl CheckpointUpdater {
         Some(Refusal::new(TErrorCode::NO_SPACE, format!("{what}: {error}")))
     }
 
-    async fn store(self: &Arc<Self>, worker: Arc<dyn Checkpointed>) {
+    /// Writes one checkpoint if it has changed, without its record.
+    pub async fn store(self: &Arc<Self>, worker: Arc<dyn Checkpointed>) {
         self.store_if(worker, |_| true).await;
     }
 

@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, Weak};
 
-use hqueue_delivery::{CallId, Epoch, Request, Suspicion, TaskList, TaskPolicy, TopicId, TopicRuns};
+use hqueue_delivery::{
+    AttemptLimit, CallId, Epoch, FailureCause, FailureFacts, FailureOrigin, Request, Suspicion, TaskList, TaskPolicy, TopicId,
+    TopicRuns,
+};
 use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
@@ -22,7 +25,7 @@ pub struct Batch {
     pub first: MessageId,
     pub attempts: u32,
     pub suspicion: Suspicion,
-    /// Its messages were finished before. Only its source acts on that.
+    /// Its messages were finished before, and get one attempt.
     pub is_redelivery: bool,
     /// Its job is ahead of unfinished messages, which the call holds back. The job's results do not count, so it runs again after them.
     pub has_overtaken: bool,
@@ -139,8 +142,31 @@ impl Batch {
         self.first_task().into_iter().chain(later.map(|(task, _)| task))
     }
 
+    pub const fn attempt(&self) -> u32 {
+        self.attempts.saturating_add(1)
+    }
+
+    pub fn limit(&self, options: &SubscriptionConfig) -> AttemptLimit {
+        AttemptLimit::of_subscriber(options.max_attempts).for_task(self.own_attempts())
+    }
+
     pub fn is_last_attempt(&self, options: &SubscriptionConfig) -> bool {
-        self.attempts.saturating_add(1) >= self.own_attempts().unwrap_or(options.max_attempts)
+        self.limit(options).is_last(self.attempt())
+    }
+
+    pub const fn origin(&self) -> FailureOrigin {
+        if self.is_redelivery {
+            FailureOrigin::Redrive
+        } else if self.is_spared {
+            FailureOrigin::CallWithPromisedRetry
+        } else {
+            FailureOrigin::Call
+        }
+    }
+
+    /// What the batch itself says about a failure of its first message.
+    pub fn facts(&self, cause: FailureCause, options: &SubscriptionConfig) -> FailureFacts {
+        FailureFacts::new(self.origin(), cause, self.attempt(), self.limit(options))
     }
 
     /// Removes all but the first `count` messages, and frees all bodies.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hqueue_delivery::Event;
+use hqueue_delivery::{Event, Verdict};
 use hqueue_protocol::tls::WriteProgress;
 use tokio::time::{Instant, sleep};
 
@@ -53,15 +53,16 @@ impl<'a, 'f> Caller<'a, 'f> {
                 && endpoint.scheduler().health.takes_calls(Instant::now())
         };
         let context = self.flight.context;
-        let is_last = self.flight.batch.task.is_some() && self.flight.batch.is_last_attempt(&context.options());
-        self.flight.batch.is_spared = is_last && context.group.spares(&**self.flight.source, self.flight.batch);
+        let foresee = |_| context.group.foresee(&**self.flight.source, self.flight.batch, &context.options());
+        let verdict = self.flight.batch.task.map(foresee);
+        self.flight.batch.is_spared = verdict == Some(Verdict::Spared);
         let batch = &*self.flight.batch;
         let call = Outgoing {
             bodies: batch.share(),
             partition,
             messages: batch.messages,
-            attempt: batch.attempts.saturating_add(1),
-            is_last_attempt: batch.task.map(|_| batch.is_redelivery || (is_last && !batch.is_spared)),
+            attempt: batch.attempt(),
+            is_last_attempt: verdict.map(|verdict| verdict == Verdict::Final),
             epoch: batch.epoch,
             may_have_run: batch.may_have_run,
             may_continue: &may_continue,

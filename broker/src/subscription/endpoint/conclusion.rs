@@ -10,6 +10,7 @@ use super::inquiry::StreakClaim;
 use super::scheduler::ActiveCall;
 use super::server::Endpoint;
 use super::source::Source;
+use crate::subscription::health::strongest_cause;
 use crate::subscription::outcome::Outcome;
 
 /// A planted fault for the simulation: a failure is judged as if its task had one more attempt.
@@ -73,13 +74,9 @@ async fn inquire<'a>(
     batch: &mut Batch,
     outcome: &Outcome,
 ) -> Option<StreakClaim<'a>> {
-    let may_count = match outcome {
-        Outcome::Lost(_) => batch.suspicion.is_kept_apart(),
-        _ if batch.own_attempts().is_some() => false,
-        _ => matches!(outcome, Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Doubtful { .. }),
-    };
     let inquiry = context.inquiry.as_ref()?;
-    if !may_count || context.group.has_evidence(endpoint, task, batch.suspicion.since) {
+    let facts = batch.facts(strongest_cause(outcome, batch.suspicion)?, &context.options());
+    if !facts.needs_grounds() || context.group.has_evidence(endpoint, task, batch.suspicion.since) {
         return None;
     }
     batch.free_bodies();

@@ -1,4 +1,4 @@
-//! A subscription's endpoints taken together: it routes partitions to them, judges their calls, and moves or wakes partitions when
+//! A subscription's endpoints taken together: it routes partitions to them, ends their calls, and moves or wakes partitions when
 //! their health changes.
 //!
 //! Sources are only called after the lock is released.
@@ -8,7 +8,7 @@ mod streaks;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use hqueue_delivery::{Event, Reply, TopicId, Wanted};
+use hqueue_delivery::{AttemptLimit, Event, Reply, TopicId, Wanted};
 use hqueue_metadata::SubscriptionOptions;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ use super::server::Endpoint;
 use super::shares::CallShares;
 use super::sharing::SharedQueue;
 use super::source::Source;
-use crate::subscription::health::{Case, FailureStreak, State, TaskHealths, judge};
+use crate::subscription::health::{Case, FailureStreak, State, TaskHealths, reply_to};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::report::Reporter;
 use crate::subscription::transport::{EndpointSpec, Takes};
@@ -41,6 +41,7 @@ pub struct EndpointGroup {
 struct Inner {
     routes: Routes,
     shared: SharedQueue,
+    limit: AttemptLimit,
     streak: FailureStreak,
     tasks: TaskHealths,
     /// The partitions that may have an entry in a streak.
@@ -64,6 +65,7 @@ impl EndpointGroup {
             inner: Mutex::new(Inner {
                 routes: Routes::default(),
                 shared: SharedQueue::default(),
+                limit: AttemptLimit::of_subscriber(options.max_attempts),
                 streak: FailureStreak::new(options.max_dead_in_a_row),
                 tasks: TaskHealths::new(options),
                 counted: BTreeMap::new(),
@@ -195,7 +197,7 @@ impl EndpointGroup {
             endpoint.note_error(outcome.error().unwrap_or("it is busy"));
             self.make_room(source, task, failure);
         }
-        let reply = self.judge(endpoint, &**source, active, &batch, task, outcome);
+        let reply = self.reply_to(endpoint, &**source, active, &batch, task, outcome);
         batch.counted = None;
         endpoint.scheduler().end_task();
         // A task that has asked for its dead letters must not suspend those of the others.
@@ -206,7 +208,7 @@ impl EndpointGroup {
         }
     }
 
-    fn judge(
+    fn reply_to(
         &self,
         endpoint: &Arc<Endpoint>,
         source: &dyn Source,
@@ -225,20 +227,24 @@ impl EndpointGroup {
         let case = Case {
             trial: active.trial,
             outcome,
+            origin: batch.origin(),
             messages: batch.messages,
             first: (partition, batch.first),
+            attempt: batch.attempt(),
+            limit: inner.limit.for_task(batch.own_attempts()),
             suspicion: batch.suspicion,
+            has_single_requests: batch.exchange.single_began.is_some(),
             was_apart: active.is_apart,
             has_substitute,
-            always_counts: batch.own_attempts().is_some(),
             holds_up_others,
-            is_spared: batch.is_spared,
             waiting: scheduler.ready.len(),
         };
         let now = Instant::now();
         let reply = match task {
-            Some(task) => inner.tasks.update(task, |task| judge(case, &mut scheduler.health, &mut inner.streak, Some(task), now)),
-            None => judge(case, &mut scheduler.health, &mut inner.streak, None, now),
+            Some(task) => {
+                inner.tasks.update(task, |task| reply_to(case, &mut scheduler.health, &mut inner.streak, Some(task), now))
+            }
+            None => reply_to(case, &mut scheduler.health, &mut inner.streak, None, now),
         };
         if matches!(outcome, Outcome::Doubtful { doubt, .. } if !doubt.has_timed_out) && endpoint.spec.registration != 0 {
             inner.serial_calls = scheduler.health.serial_calls();

@@ -1,6 +1,6 @@
-//! Decides whether an endpoint works, and whether a failure counts against its message. There is no I/O or clock in here.
+//! Decides whether an endpoint works, and keeps the facts by which a failure is judged. There is no I/O or clock in here.
 
-mod judge;
+mod calls;
 mod policy;
 mod state;
 mod streak;
@@ -10,8 +10,8 @@ mod tests;
 #[cfg(test)]
 mod verdict_tests;
 
-pub use judge::{Case, judge};
+pub use calls::{Case, reply_to, strongest_cause};
 pub use policy::HealthPolicy;
 pub use state::{Health, State, Trial};
 pub use streak::{Evidence, FailureStreak, Place};
-pub use tasks::TaskHealths;
+pub use tasks::{TaskHealth, TaskHealths};

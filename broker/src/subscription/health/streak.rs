@@ -135,6 +135,13 @@ impl FailureStreak {
         }
     }
 
+    /// Counts a dead letter that a former owner has charged, and whose place was lost in its crash.
+    pub fn add_dead_letter(&mut self, partition: i16, now: Instant) {
+        *self.dead.entry(partition).or_default() += 1;
+        self.changed.insert(partition);
+        self.note_charge(now);
+    }
+
     /// Starts a new count on every broker that has charged nothing since then.
     pub fn on_success(&mut self, at: Instant) {
         self.last_success = self.last_success.max(Some(at));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use hqueue_delivery::{Suspicion, TopicId, has_task_outages};
+use hqueue_delivery::{Grounds, Suspicion, TopicId, has_task_outages};
 use hqueue_metadata::SubscriptionOptions;
 use tokio::time::Instant;
 
@@ -47,14 +47,14 @@ impl TaskHealth {
         since.is_some() && self.accepted > since
     }
 
-    /// Whether a push that would be a job's last attempt is not, because there is neither such evidence nor room in the streak.
+    /// The grounds on which the push of a job's last attempt may say that a failure is final.
     ///
     /// After a lone success, all jobs that have sat out the outage want the free places at once. Each has to win its place by another
     /// failure, so that none is told of a last attempt which then does not count.
-    pub fn spares(&self, place: Place, suspicion: Suspicion, attempts: u32, now: Instant) -> bool {
+    pub fn grounds_before_push(&self, place: Place, suspicion: Suspicion, attempts: u32, now: Instant) -> Grounds {
         let has_waited = suspicion.failures > attempts.saturating_add(suspicion.losses.into());
         let has_place = self.streak.admits(place, now) && (!has_waited || self.streak.charged().any(|other| other == place));
-        !self.has_worked(suspicion.since) && !has_place
+        Grounds::new(self.has_worked(suspicion.since), has_place)
     }
 
     /// Notes that a partition waits for the task's next success.

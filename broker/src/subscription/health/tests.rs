@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use hqueue_delivery::{Reply, Suspicion};
+use hqueue_delivery::{AttemptLimit, FailureOrigin, Reply, Suspicion};
 use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
@@ -56,13 +56,15 @@ impl Fixture {
             suspicion,
             was_apart,
             has_substitute,
-            always_counts: false,
+            origin: FailureOrigin::Call,
+            attempt: 1,
+            limit: AttemptLimit::of_subscriber(10),
+            has_single_requests: false,
             holds_up_others: false,
-            is_spared: false,
             waiting: 0,
         };
         let now = self.tick();
-        judge(case, &mut self.health, &mut self.streak, None, now)
+        reply_to(case, &mut self.health, &mut self.streak, None, now)
     }
 
     fn is_attempt(&mut self, message: i64, since: Option<Instant>, outcome: &Outcome) -> bool {

@@ -3,14 +3,13 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use hqueue_delivery::{Failure, Reply, Suspicion};
+use hqueue_delivery::{AttemptLimit, Failure, FailureOrigin, Reply, Suspicion};
 use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
-use super::tasks::TaskHealth;
 use super::*;
-use crate::subscription::outcome::{Exchange, Outcome, UnclearFailure};
+use crate::subscription::outcome::{Outcome, UnclearFailure};
 
 const STEP: Duration = Duration::from_millis(1);
 const JOB: Place = (0, MessageId::new(1, 0));
@@ -115,6 +114,11 @@ fn verdict(situation: &str, outcome: &Outcome) -> String {
     task.streak = streak(has("task-full"), began);
     let mut common = streak(has("full"), began);
     let since = Some(failed).filter(|_| !has("first-failure"));
+    let origin = match (has("redrive"), has("promised")) {
+        (true, _) => FailureOrigin::Redrive,
+        (false, true) => FailureOrigin::CallWithPromisedRetry,
+        (false, false) => FailureOrigin::Call,
+    };
     let case = Case {
         trial: health.begin(began),
         outcome,
@@ -123,18 +127,15 @@ fn verdict(situation: &str, outcome: &Outcome) -> String {
         suspicion: Suspicion { failures: since.map_or(0, |_| 1), since, losses: if has("suspect") { 2 } else { 0 } },
         was_apart: has("apart"),
         has_substitute: has("substitute"),
-        always_counts: has("own-attempts"),
+        origin,
+        attempt: 1,
+        limit: AttemptLimit::of_subscriber(10).for_task(has("own-attempts").then_some(5)),
+        has_single_requests: has("single-requests"),
         holds_up_others: has("holds-up"),
-        is_spared: has("promised"),
         waiting: 0,
     };
-    let mut reply = judge(case, &mut health, &mut common, Some(&mut task).filter(|_| has("task")), ended);
-    if has("redrive") {
-        let exchange = Exchange { single_began: has("single-requests").then(crate::time::Moment::now), ..Exchange::default() };
-        reply = crate::subscription::outcome::tried_once(outcome, &exchange, reply);
-    }
-    // The place of a redriven message is freed before the next failure, because that message is not pending.
-    let has_place = |streak: &FailureStreak| streak.charged().next().is_some() && !has("redrive");
+    let reply = reply_to(case, &mut health, &mut common, Some(&mut task).filter(|_| has("task")), ended);
+    let has_place = |streak: &FailureStreak| streak.charged().next().is_some();
     let places = [(has_place(&common), "S"), (has_place(&task.streak), "T")];
     describe(reply) + &places.map(|(is_taken, mark)| if is_taken { mark } else { "" }).concat()
 }

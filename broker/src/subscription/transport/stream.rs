@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
+use hqueue_delivery::AttemptLimit;
 use hqueue_metadata::{Ordering, SubscriptionConfig};
 use hqueue_protocol::client::{Deadline, FrameStream};
 use hqueue_protocol::dial::{Dialer, Lease};
@@ -38,9 +39,9 @@ pub struct StreamEndpoint {
     queue: Arc<str>,
     ordering: &'static str,
     call_timeout: Duration,
-    /// Set if the consumer is not told of key ordering. It still declines the retry of a push that is running, but after this
-    /// attempt the key's next message follows instead.
-    last_attempt: Option<u32>,
+    /// Set if the consumer is not told of key ordering. It still declines the retry of a push that is running, but after the
+    /// last attempt the key's next message follows instead.
+    attempt_limit: Option<AttemptLimit>,
     /// Owned by the pushers, so that a dialed stream closes with the last of them.
     slot: Mutex<Weak<Slot>>,
 }
@@ -63,14 +64,14 @@ impl StreamEndpoint {
             Ordering::Key => "key",
             Ordering::None => "none",
         };
-        let last_attempt = options.relaxes_key_order().then_some(options.max_attempts);
+        let attempt_limit = options.relaxes_key_order().then(|| AttemptLimit::of_subscriber(options.max_attempts));
         Self {
             address,
             opener,
             queue: queue.into(),
             ordering,
             call_timeout: options.call_timeout,
-            last_attempt,
+            attempt_limit,
             slot: Mutex::default(),
         }
     }
@@ -118,7 +119,7 @@ struct Pusher {
 impl Pusher {
     /// Returns the outcome and the messages acknowledged before it. Fails with the outcome of a push that has no result.
     async fn push(&mut self, partition: i16, attempt: u32, call: Option<&Outgoing<'_>>) -> Result<(Outcome, u32), Outcome> {
-        let StreamEndpoint { address, opener, queue, ordering, call_timeout, last_attempt, .. } = &*self.endpoint;
+        let StreamEndpoint { address, opener, queue, ordering, call_timeout, attempt_limit, .. } = &*self.endpoint;
         let dialed;
         let link = match opener {
             Opener::Attached(link) => link.as_ref().ok_or_else(|| Outcome::Unsent(format!("{address} has left")))?,
@@ -185,7 +186,7 @@ impl Pusher {
                     if call.is_none() && matches!(opener, Opener::Dialer(_)) {
                         link.abandon();
                     }
-                    if call.is_some() && last_attempt.is_some_and(|last| attempt >= last) {
+                    if call.is_some() && attempt_limit.is_some_and(|limit| limit.is_last(attempt)) {
                         Box::pin(handle.cancel(*call_timeout)).await;
                     }
                     return Err(doubtful(format!("no reply from {address} within {call_timeout:?} (timeout)"), true));

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::account::{self, CallReport, Circumstances};
 use super::dead_letters::writer;
+use super::progress::note_streak_change;
 use super::read::reader::BatchReader;
 use super::subscription_worker::SubscriptionWorker;
 use super::takeover::adoption::adopt;
@@ -17,7 +18,7 @@ use super::takeover::call_results;
 use super::turn::take_turn;
 use crate::subscription::endpoint::{Batch, NoBatch, Slot, Source};
 use crate::subscription::flow::TransitPermit;
-use crate::subscription::outcome::{Exchange, Outcome, tried_once};
+use crate::subscription::outcome::{Exchange, Outcome};
 use crate::subscription::report::{Call, InFlightCall};
 use crate::subscription::transport::NamedJob;
 use crate::time::Moment;
@@ -157,14 +158,13 @@ impl Source for SubscriptionWorker {
         if !matches!(outcome, Outcome::Consumed(_)) || exchange.acknowledged_error.is_some() {
             exchange.topic = batch.first_topic();
         }
-        let reply = if is_redelivery { tried_once(outcome, &exchange, reply) } else { reply };
         let listed = if reply == Reply::All { 0 } else { batch.free_bodies().len() };
         let time_left = if reply == Reply::All { Duration::MAX } else { self.context.retention.time_left(first) };
         if !is_redelivery && let Some(error) = outcome.error() {
             reporter.note_error(error);
         }
         let error = outcome.error().unwrap_or_default();
-        let is_attempt = account::is_attempt(reply) || (is_redelivery && matches!(reply, Reply::Failed(_)));
+        let is_attempt = account::is_attempt(reply);
         let is_one_by_one = exchange.single_began.is_some() || is_exact;
         // If the messages were handled one by one, those after the one that is to blame have not been tried.
         let is_blamed = matches!(reply, Reply::Failed(_)) && (is_attempt || matches!(outcome, Outcome::Failed(_)));
@@ -232,7 +232,7 @@ impl Source for SubscriptionWorker {
     }
 
     fn store_checkpoint(self: Arc<Self>) {
-        self.update(|state| state.checkpoint.touch());
+        self.update(note_streak_change);
     }
 
     fn note_job(self: Arc<Self>, batch: &Batch, worker: Option<u64>) {

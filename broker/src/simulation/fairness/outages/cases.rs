@@ -18,7 +18,7 @@ pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const DAY: i64 = 86_400;
 
 /// Creates a queue with a partition for each broker, and breaks [`BROKEN`].
-async fn create<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i64, options: &[(&str, &str)]) -> Shop<'a> {
+pub(super) async fn create<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i64, options: &[(&str, &str)]) -> Shop<'a> {
     let client = cluster.client_of(0);
     let spec = TQueueSpec {
         name: Some("q".into()),
@@ -53,7 +53,7 @@ pub(super) fn jobs(task: usize, customers: Range<usize>) -> Vec<Job> {
 }
 
 /// Lets a job of [`STEADY`] succeed every second.
-async fn keep_working(shop: &Shop<'_>, seconds: usize) {
+pub(super) async fn keep_working(shop: &Shop<'_>, seconds: usize) {
     for _ in 0..seconds {
         shop.put(&[Job::new(STEADY, Key::Keyless(STEADY), Duration::ZERO, Duration::ZERO)]).await;
         sleep(SECOND).await;

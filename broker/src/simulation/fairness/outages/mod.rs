@@ -3,6 +3,7 @@
 mod backlog;
 mod cases;
 mod shop;
+mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -21,8 +21,9 @@ use crate::simulation::world::host::Host;
 
 #[derive(Default)]
 pub(super) struct State {
-    /// The jobs of these tasks fail at once.
+    /// The jobs of these tasks fail.
     pub(super) broken: BTreeSet<usize>,
+    pub(super) failing_time: Duration,
     /// This job succeeds all the same.
     pub(super) lucky: Option<usize>,
     /// A job's `start` is that of its successful run.
@@ -37,6 +38,7 @@ pub(super) struct Shop<'a> {
     pub(super) state: Arc<Mutex<State>>,
     /// The policy of every task of the next workers.
     pub(super) retry_min: Option<Duration>,
+    pub(super) attempts: Option<i32>,
     /// The times of the jobs count from here.
     pub(super) began: Instant,
     cluster: &'a Cluster,
@@ -51,7 +53,7 @@ impl State {
         if self.broken.contains(&job.task) && self.lucky != Some(index) {
             self.failures.entry(index).or_default().push(now);
             self.final_failures += usize::from(is_last);
-            return (Duration::ZERO, Some(TPushFailure::FAILED));
+            return (self.failing_time, Some(TPushFailure::FAILED));
         }
         job.start.get_or_insert(now);
         (job.length, None)
@@ -60,7 +62,16 @@ impl State {
 
 impl<'a> Shop<'a> {
     pub(super) fn new(cluster: &'a Cluster, brokers: u8, partitions: u16) -> Self {
-        Self { state: Arc::default(), retry_min: None, began: Instant::now(), cluster, brokers, partitions, workers: Vec::new() }
+        Self {
+            state: Arc::default(),
+            retry_min: None,
+            attempts: None,
+            began: Instant::now(),
+            cluster,
+            brokers,
+            partitions,
+            workers: Vec::new(),
+        }
     }
 
     pub(super) fn add_worker(&mut self, slots: u8, tasks: impl IntoIterator<Item = usize>) {
@@ -71,7 +82,8 @@ impl<'a> Shop<'a> {
         });
         let consumer = ConsumerWith { queue: "q", history: Arc::default(), handler };
         let retry_min_ms = self.retry_min.map(|wait| i64::try_from(wait.as_millis()).unwrap());
-        let tasks = tasks.into_iter().map(|task| TTask::new(topic(task), None, retry_min_ms, None, None, None, None)).collect();
+        let tasks =
+            tasks.into_iter().map(|task| TTask::new(topic(task), self.attempts, retry_min_ms, None, None, None, None)).collect();
         let host = Host::new(FIRST_HOST + u8::try_from(self.workers.len()).unwrap());
         self.workers.push(Worker::new(consumer, slots, Some(tasks)).spawn_for(0..self.brokers, self.cluster, &host));
     }

@@ -3,19 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hqueue_delivery::{Event, TopicId};
-use hqueue_metadata::{Progress, SubscriptionOptions};
+use hqueue_delivery::{AttemptLimit, Event, FailureCause, ReportedLetter, TopicId, Verdict, judge};
+use hqueue_metadata::{Progress, SubscriptionConfig, SubscriptionOptions};
 use parking_lot::MutexGuard;
 use tokio::time::Instant;
 
 use super::{Batch, Endpoint, EndpointGroup, Inner, Source};
-use crate::subscription::health::{Evidence, FailureStreak, Place};
+use crate::subscription::health::{Evidence, FailureStreak, Place, TaskHealth};
 use crate::subscription::report::Reporter;
 use crate::subscription::transport::Reach;
 
 impl EndpointGroup {
     pub fn reconfigure(&self, options: &SubscriptionOptions) {
-        self.inner.lock().tasks.reconfigure(options);
+        let mut inner = self.inner.lock();
+        inner.limit = AttemptLimit::of_subscriber(options.max_attempts);
+        inner.tasks.reconfigure(options);
+        drop(inner);
         self.with_all_streaks(|streak| streak.set_limit(options.max_dead_in_a_row));
     }
 
@@ -24,11 +27,24 @@ impl EndpointGroup {
         let mut inner = self.inner.lock();
         inner.streak.restore(source.partition(), dead_in_a_row, Instant::now());
         inner.tasks.restore(source.partition(), dead_by_task, Instant::now());
-        inner.counted.insert(source.partition(), Arc::downgrade(source));
-        inner.waiting_since.get_or_insert_with(Instant::now);
-        let endpoint = inner.routes.of(source.partition());
-        let address = endpoint.map(|endpoint| Arc::clone(&endpoint.address)).unwrap_or_default();
-        inner.waiting.insert(source.partition(), (Arc::downgrade(source), address));
+        inner.await_success(source);
+    }
+
+    /// Continues the streaks with a dead letter that the partition's former owner may not have stored in them.
+    pub fn count_reported_letter(&self, source: &Arc<dyn Source>, letter: ReportedLetter) {
+        let now = Instant::now();
+        let mut inner = self.inner.lock();
+        if let Some(task) = letter.task {
+            inner.tasks.update(task, |health| {
+                health.streak.add_dead_letter(source.partition(), now);
+                health.on_failed(source.partition(), now);
+            });
+        }
+        if letter.counts_for_subscriber {
+            inner.streak.add_dead_letter(source.partition(), now);
+        }
+        inner.await_success(source);
+        tell_sources(inner);
     }
 
     /// Fills in the numbers that are stored with a partition's checkpoint.
@@ -93,17 +109,22 @@ impl EndpointGroup {
         has_task_worked && endpoint.scheduler().health.has_worked(since)
     }
 
-    /// Decides whether the outage of its task spares a batch its last attempt.
-    pub fn spares(&self, source: &dyn Source, batch: &Batch) -> bool {
-        let Some(task) = self.judged_task(batch).filter(|_| batch.own_attempts().is_none()) else { return false };
-        let place = (source.partition(), batch.first);
-        let is_at_limit = self
-            .inner
-            .lock()
-            .tasks
-            .get(task)
-            .is_some_and(|health| health.spares(place, batch.suspicion, batch.attempts, Instant::now()));
-        is_at_limit && !source.holds_up_others(batch.first)
+    /// The verdict if the handler fails on this batch, as far as its push can know that.
+    pub fn foresee(&self, source: &dyn Source, batch: &Batch, options: &SubscriptionConfig) -> Verdict {
+        let mut facts = batch.facts(FailureCause::HandlerError, options);
+        // The subscriber's streak is known only after the failure, when the other brokers have been asked.
+        facts.subscriber.has_place = true;
+        if judge(facts) == Verdict::Final
+            && facts.needs_grounds()
+            && let Some(task) = self.judged_task(batch)
+        {
+            let place = (source.partition(), batch.first);
+            let grounds =
+                |health: &TaskHealth| health.grounds_before_push(place, batch.suspicion, batch.attempts, Instant::now());
+            facts.task = self.inner.lock().tasks.get(task).map(grounds);
+            facts.holds_up_others = source.holds_up_others(batch.first);
+        }
+        judge(facts)
     }
 
     /// Whether the jobs of some task wait for the end of its outage, although other tasks succeed.
@@ -228,6 +249,17 @@ impl EndpointGroup {
             let Reporter { queue, name: subscriber, .. } = &*self.reporter;
             tracing::info!(queue, subscriber, "subscription recovered: a message was consumed");
         }
+    }
+}
+
+impl Inner {
+    /// Notes that this source has dead letters in a streak, which the next success ends.
+    fn await_success(&mut self, source: &Arc<dyn Source>) {
+        self.counted.insert(source.partition(), Arc::downgrade(source));
+        self.waiting_since.get_or_insert_with(Instant::now);
+        let endpoint = self.routes.of(source.partition());
+        let address = endpoint.map(|endpoint| Arc::clone(&endpoint.address)).unwrap_or_default();
+        self.waiting.insert(source.partition(), (Arc::downgrade(source), address));
     }
 }
 

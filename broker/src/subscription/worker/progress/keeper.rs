@@ -8,7 +8,7 @@ use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::delayed::Row;
 use hqueue_storage::store::{Committed, StoreError};
 use parking_lot::Mutex;
-use tokio::sync::MutexGuard;
+use tokio::sync::{MutexGuard, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ProgressState, RecordFault, record_loss};
@@ -21,6 +21,8 @@ use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A shutdown or handover has 8 s in all, and the checkpoint still has to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(4);
+/// Lookups wait for a write of the record, so a slow metadata store may delay that only briefly.
+const STREAK_TIMEOUT: Duration = Duration::from_millis(250);
 /// Opening a record takes a few rounds of scans. Whatever is left is loaded in the background.
 const OPENING_ROUNDS: usize = 4;
 /// A write with this many changes may have been cut short, so a flush continues with another.
@@ -272,6 +274,7 @@ impl<'a> Keeper<'a> {
         if let Some(Action::Write(write)) = action {
             changes = write.changes.len();
             context.reporter.calls.store().await;
+            store_streak(worker).await;
             result = self.handle.get_or_insert_default().write(&context.records, worker.partition(), &write).await;
             worker.lock().handle(Event::Written { token: write.token, occasion, is_stored: result.is_ok() });
         }
@@ -332,6 +335,22 @@ impl<'a> Keeper<'a> {
         });
         None
     }
+}
+
+/// Stores the dead letters in a row before the record finishes their jobs. After a crash, either the count or the jobs' reports then
+/// show them, so the next owner keeps to the limit of an outage.
+async fn store_streak(worker: &Arc<SubscriptionWorker>) {
+    if !std::mem::take(&mut worker.lock().progress.has_new_streak) {
+        return;
+    }
+    let (done, stored) = oneshot::channel::<()>();
+    let writer = Arc::clone(worker);
+    // A write of the checkpoint is not cancel safe.
+    worker.context.scope.spawn(async move {
+        writer.context.checkpoints.store(Arc::clone(&writer) as _).await;
+        drop(done);
+    });
+    let _ = timeout(STREAK_TIMEOUT, stored).await;
 }
 
 /// The log can be older than the record, after a restore or a power failure with `--durability async`.

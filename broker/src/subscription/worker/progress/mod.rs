@@ -33,6 +33,8 @@ pub struct ProgressState {
     urgency: Urgency,
     /// The revision of the hold for which a write of the checkpoint was last asked for.
     hold_revision: u64,
+    /// The dead letters in a row have changed since the record was last written.
+    has_new_streak: bool,
     /// The task in `keeper` is running.
     is_running: bool,
     is_sleeping: bool,
@@ -76,6 +78,7 @@ impl ProgressState {
         Self {
             urgency: Urgency::Prompt,
             hold_revision: 0,
+            has_new_streak: false,
             is_running: false,
             is_sleeping: false,
             write_at: None,
@@ -123,4 +126,10 @@ pub fn advance_checkpoint(state: &mut WorkerState) -> Option<Urgency> {
     }
     let urgency = std::mem::replace(&mut state.progress.urgency, Urgency::Prompt);
     state.checkpoint.advance(report.checkpoint, report.stored_token, urgency)
+}
+
+/// Asks for a write of the checkpoint, because the partition's dead letters in a row have changed.
+pub const fn note_streak_change(state: &mut WorkerState) {
+    state.checkpoint.touch();
+    state.progress.has_new_streak = true;
 }

@@ -111,6 +111,9 @@ impl<'a> Claimant<'a> {
                 Action::FindLetter(id) => Some(ClaimEvent::HasLetter(has_letter(worker, id).await)),
                 Action::Applied(applied) => {
                     self.consumed += u64::from(applied.reply == Reply::All);
+                    if let Some(letter) = applied.letter {
+                        worker.context.group().count_reported_letter(&(Arc::clone(worker) as _), letter);
+                    }
                     self.count_by_task(&applied).await;
                     None
                 }
