@@ -67,7 +67,10 @@ pub fn label(lanes: &mut Lanes, bodies: &mut Bodies, id: LaneId) -> Option<()> {
     let topic = topic_of(lane.first(), lanes, bodies)?;
     let is_restricted = lanes.roster().restricts(topic.id);
     let runs = lane.backlog.front().iter().take(if is_restricted { 1 } else { MAX_RUNS });
-    let topic_to = end_of_alike(runs.copied(), bodies, |message| *message.topic == *topic.name);
+    let topic_to = match lane.last_task {
+        Some(last) if last.task == topic.id && last.from <= lane.first() => lane.backlog.end(),
+        _ => end_of_alike(runs.copied(), bodies, |message| *message.topic == *topic.name),
+    };
     let head = lane.backlog.head().below(topic_to);
     if lanes.roster().why_unserved(topic.id).is_some() {
         bodies.take(head.first, head.count, usize::MAX);

@@ -54,6 +54,15 @@ pub struct Stored {
     pub bytes: u32,
 }
 
+/// The newest jobs of a lane, as far as they have one task. Once the earlier jobs have ended, this shows that no other task is waiting.
+#[derive(Clone, Copy, Debug)]
+pub struct LastTask {
+    pub task: TopicId,
+    pub from: Ordinal,
+    /// The job at `from` is an occurrence of a schedule. Each occurrence begins a new `LastTask`.
+    pub is_occurrence: bool,
+}
+
 #[derive(Clone, Debug)]
 pub struct Lane {
     pub kind: Kind,
@@ -64,6 +73,8 @@ pub struct Lane {
     pub topic_to: Ordinal,
     /// That topic is paused, or some endpoint does not take it.
     pub is_restricted: bool,
+    /// Only an ordered key has this, and the record does not keep it.
+    pub last_task: Option<LastTask>,
     pub generation: u32,
     pub backlog: Backlog,
     /// The round of its next turn, or `None` if it has had no turn since it was empty.
@@ -120,6 +131,7 @@ impl Lane {
             topic: None,
             topic_to: 0,
             is_restricted: false,
+            last_task: None,
             generation,
             backlog: Backlog::default(),
             round: None,
@@ -259,9 +271,16 @@ impl Lane {
         self.flight.is_some_and(|to| self.first() < to)
     }
 
-    /// Whether later messages of its key or name wait for the first.
-    pub const fn holds_up_others(&self) -> bool {
-        matches!(self.kind, Kind::Key | Kind::Named) && self.backlog.count() > 1
+    /// Whether a job of another task may be waiting behind the first, or a later occurrence of a schedule is. Only then is giving up
+    /// the first job of any use during its task's outage.
+    pub fn holds_up_others(&self) -> bool {
+        let has_later_occurrence = || self.last_task.is_some_and(|last| last.is_occurrence && last.from > self.first());
+        match self.kind {
+            _ if self.backlog.count() <= 1 => false,
+            Kind::Key => self.sole_topic().is_none() || has_later_occurrence(),
+            Kind::Named => true,
+            _ => false,
+        }
     }
 
     pub fn is_isolated(&self) -> bool {

@@ -51,7 +51,7 @@ pub use class::{Class, Classes, Rules, Timeline};
 pub use groups::{GroupEvent, Groups};
 #[cfg(any(test, feature = "checks"))]
 pub use index::MISCOUNTS_FAILURES;
-pub use lane::{ENCODED_RUN_BYTES, GIVEN_UP, INLINE_RUNS, Kind, LANE_BYTES, Lane, MIN_BACKLOG, Stored};
+pub use lane::{ENCODED_RUN_BYTES, GIVEN_UP, INLINE_RUNS, Kind, LANE_BYTES, Lane, LastTask, MIN_BACKLOG, Stored};
 pub use line::{NextTurn, requeue_group};
 pub use naming::{Group, LaneId, Naming};
 pub use pacer::{Pacer, pace_new_keys};

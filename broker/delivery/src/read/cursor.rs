@@ -279,7 +279,7 @@ impl Cursor {
                 }
             }
             let (calls, may_be_new) = intake.add(id, &slice, |lane| {
-                push_run(lane, run, task);
+                push_run(lane, run, &slice, task);
                 (cached_calls(lane, run), lane.may_be_new())
             });
             if let Some(id) = id.filter(|_| may_be_new && is_keyed) {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use hqueue_metadata::Ordering;
-use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use hqueue_protocol::stored::{DUE_HEADER, NAME_HEADER, StoredMessage, StoredSlice};
 use smallvec::SmallVec;
 
 use super::restored::{Fate, Restored};
 use crate::ids::{self, Ordinal, Run, ordinal};
-use crate::lanes::{Group, Kind, Lane, LaneId, Lanes, Pacer, Rules, key_of};
+use crate::lanes::{Group, Kind, Lane, LaneId, Lanes, LastTask, Pacer, Rules, key_of};
 use crate::record::Record;
 use crate::tasks::{Topic, TopicId};
 
@@ -54,8 +54,11 @@ pub fn from_id(parts: &[Part], id: Ordinal) -> &[Part] {
     parts.get(parts.partition_point(|(_, slice)| ordinal(slice.last) < id)..).unwrap_or_default()
 }
 
-/// Appends a run to a lane. `task` is from [`Intake::task_of`].
-pub fn push_run(lane: &mut Lane, run: Run, task: Option<(Arc<Topic>, Ordinal)>) {
+/// Appends a run of `slice` to a lane. `task` is from [`Intake::task_of`].
+pub fn push_run(lane: &mut Lane, run: Run, slice: &StoredSlice, task: Option<(Arc<Topic>, Ordinal)>) {
+    if lane.kind == Kind::Key {
+        lane.last_task = task.as_ref().and_then(|(first, _)| last_task(lane.last_task, slice, first));
+    }
     if let Some((topic, to)) = task {
         if lane.backlog.is_empty() {
             lane.topic = Some(topic);
@@ -65,6 +68,18 @@ pub fn push_run(lane: &mut Lane, run: Run, task: Option<(Arc<Topic>, Ordinal)>) 
         }
     }
     lane.backlog.push(run);
+}
+
+/// Continues `last` with the messages of a slice, which begins with a job of the task `first`.
+fn last_task(mut last: Option<LastTask>, slice: &StoredSlice, first: &Topic) -> Option<LastTask> {
+    for message in slice.messages().flatten() {
+        let task = if *message.topic == *first.name { first.id } else { TopicId::of(message.topic) };
+        let is_occurrence = message.header(DUE_HEADER).is_some() && message.header(NAME_HEADER).is_some();
+        if is_occurrence || last.is_none_or(|last| last.task != task) {
+            last = Some(LastTask { task, from: ordinal(message.id), is_occurrence });
+        }
+    }
+    last
 }
 
 impl Intake<'_> {

@@ -113,7 +113,7 @@ fn add_moved(
                 lane.setback = Some(Box::new(Setback { suspect_to, deferred_to, ..setback.clone() }));
             }
             lane.sent = lane.sent.max(sent);
-            push_run(lane, part, task);
+            push_run(lane, part, slice, task);
             may_be_new = lane.may_be_new();
             lane.is_changed = true;
             lane.is_linked = true;

@@ -421,6 +421,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             for run in later.backlog.loaded() {
                 lane.backlog.push(run);
             }
+            lane.last_task = later.last_task;
             lane.is_lent = later.is_lent;
             lane.is_linked = later.is_linked;
             lane.is_changed |= later.is_linked;

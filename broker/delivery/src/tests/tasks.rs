@@ -229,3 +229,17 @@ fn jobs_that_pass_a_paused_backlog_are_not_written_to_the_record() {
     assert_eq!(model.delivery.report().unfinished, u64::from(BACKLOG));
     assert!(model.disk.writes - writes < 8, "{} writes", model.disk.writes - writes);
 }
+
+#[test]
+fn an_ordered_job_holds_up_others_only_with_another_task_or_its_schedule_behind_it() {
+    for (last_task, are_occurrences, holds_up_others) in [(0, false, false), (1, false, true), (0, true, true)] {
+        let mut model = with_policy(Ordering::Key, TaskPolicy::default());
+        model.call_messages = 1;
+        model.call_time = Box::new(|_| Duration::from_secs(60));
+        model.put([7; 3]);
+        model.log[3].task = last_task;
+        model.log[1..].iter_mut().for_each(|job| job.is_named = are_occurrences);
+        model.run(100);
+        assert_eq!(model.delivery.details().holds_up_others(id_of(1)), holds_up_others, "{last_task} {are_occurrences}");
+    }
+}

@@ -92,7 +92,7 @@ pub trait Source: Debug + Send + Sync {
     /// Whether a message that has failed may be sent again.
     fn is_pending(&self, id: MessageId) -> bool;
 
-    /// Whether later messages of its key or name wait for this one.
+    /// Whether jobs of another task, or later occurrences of a schedule, may be waiting for this message.
     fn holds_up_others(&self, id: MessageId) -> bool;
 
     /// Asks for a write of the checkpoint, which includes the partition's dead letters in a row.

@@ -163,6 +163,32 @@ fn a_spared_job_uses_its_attempts_once_another_waits_behind_it() {
 }
 
 #[test]
+fn ordered_jobs_are_spared_until_another_task_waits_behind_them() {
+    simulate(seeds(2), async || {
+        let cluster = Cluster::default();
+        let broker = Broker::start_alone(&cluster).await;
+        let shop = open(&cluster, 1, DAY, &QUICK_RETRIES).await;
+        // The first job of half the customers has another task, and their backlogs are longer than one look at their bodies covers.
+        let slow: Vec<_> = jobs(STEADY, 0..15).into_iter().map(|job| Job { length: SECOND, ..job }).collect();
+        shop.put(&slow).await;
+        for _ in 0..20 {
+            shop.put(&jobs(BROKEN, 0..30)).await;
+        }
+        keep_working(&shop, 20).await;
+        assert_eq!(shop.letters().await.len(), MAX_DEAD);
+        let _broker = broker.restart(&cluster, SECOND).await;
+        sleep(WARM_UP).await;
+        keep_working(&shop, 10).await;
+        assert_eq!(shop.letters().await.len(), MAX_DEAD);
+
+        let charge = shop.put(&jobs(STEADY, 3..4)).await;
+        keep_working(&shop, 80).await;
+        assert!(shop.has_run(charge));
+        assert!((20..=20 + MAX_DEAD).contains(&shop.recover().await.len()));
+    });
+}
+
+#[test]
 fn spared_jobs_become_dead_letters_before_they_expire() {
     simulate(seeds(1), async || {
         let cluster = Cluster::default();

@@ -42,8 +42,7 @@ fn an_outage_of_one_task_spares_its_backlog_and_delays_no_other_task() {
         let (outage, letters) = run(&workload, &[BROKEN].into()).await;
 
         assert!(letters.iter().all(|index| workload.jobs[*index].task == BROKEN));
-        let limited = letters.iter().filter(|index| !may_hold_up_others(&workload, **index)).count();
-        assert!(limited <= MAX_DEAD, "{limited} dead letters");
+        assert!(letters.len() <= MAX_DEAD, "{} dead letters", letters.len());
 
         let usual = starts_by_task(&usual);
         for (task, starts) in starts_by_task(&outage).into_iter().filter(|(task, _)| *task != BROKEN) {
@@ -127,11 +126,6 @@ fn check_waits(state: &State, retry_min: Duration) {
 
 fn tasks_of(workload: &Workload) -> BTreeSet<usize> {
     workload.jobs.iter().map(|job| job.task).collect()
-}
-
-fn may_hold_up_others(workload: &Workload, index: usize) -> bool {
-    let key = workload.jobs[index].key;
-    workload.limit(key) == 1 && workload.jobs[index + 1..].iter().any(|later| later.key == key)
 }
 
 /// Each task's starts in ascending order. Those after the outage count as being at its end.
