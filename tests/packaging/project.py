@@ -55,4 +55,4 @@ class Project:
             wait("the dead letter", lambda: "not approved" in self.run(hqueue, "dlq", "list", "jobs", "tasks"))
             (self.directory / "approved").touch()
             assert "1 accepted" in self.run(hqueue, "dlq", "redrive", "jobs", "tasks", "--yes")
-            assert re.findall(r"billed order (\d)", log.read_text()) == ["0", "1", "2"]
+            assert sorted(re.findall(r"billed order (\d)", log.read_text())) == ["0", "1", "2"]

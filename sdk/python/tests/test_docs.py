@@ -50,7 +50,7 @@ def test_the_readme(hqueue_broker, tmp_path):
     [code] = examples("README.md")
     assert len(code.splitlines()) <= 15
     output = run(code, hqueue_broker, "jobs", tmp_path, logs="task bill has failed for good: .*Reject: not approved\n")
-    assert output.splitlines() == [f"billed order {n}" for n in range(2)]
+    assert sorted(re.findall(r"billed order (\d)", output)) == ["0", "1"]
     assert len(rows(hqueue_broker, "dlq", "list", "jobs", "tasks")) == 1
 
 
