@@ -2,7 +2,6 @@
 
 mod create;
 mod dense_map;
-pub mod expired;
 mod inbox;
 pub mod letter_format;
 mod letter_index;

@@ -11,7 +11,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::{partition_of_key, selector_of_name};
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::position::Position;
-use hqueue_storage::store::{Backlog, Count, QueueSpec, QueueStore, SizeLimit, StoreError, WhenFull};
+use hqueue_storage::store::{QueueSpec, QueueStore, SizeLimit, WhenFull};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use uuid::Uuid;
 
@@ -21,16 +21,14 @@ use super::{Inbox, LetterIndex};
 use crate::cluster::{Lease, Ownership};
 use crate::delayed::Scheduler;
 use crate::memory::{Budget, ReleaseBudget, Tenant};
-use crate::partition::{CommitWaiters, MessageScanner, TopicFilter};
+use crate::partition::{CommitWaiters, TopicFilter, number_after};
 use crate::refusal::Refusal;
-use crate::subscription::{FailureRows, Journal, RecordTable, Subscription, SubscriptionWorker, Unread, lag};
+use crate::subscription::{FailureRows, Journal, RecordTable, Subscription, SubscriptionWorker, Unread};
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
 /// A position up to this far ahead of the clock means the end of the partition.
 const FUTURE_ALLOWED_MS: i64 = 60_000;
-/// Attempts to compute a running number while puts keep arriving.
-const NUMBER_ATTEMPTS: usize = 5;
 
 /// The result of [`Queue::places_of_name`].
 #[derive(Debug)]
@@ -351,42 +349,7 @@ impl Queue {
     /// Builds a subscriber's initial checkpoint and protects the messages after it from the size limit.
     pub async fn initial_checkpoint(&self, subscriber: &str, partition: i16, id: MessageId) -> Result<Checkpoint, Refusal> {
         self.unread.begins(partition, subscriber, id.successor());
-        Ok(Checkpoint { number: self.number_after(partition, id).await?, ..Checkpoint::first(id) })
-    }
-
-    /// The running number of the first message after `id`, used to count expired messages. `None` if puts keep changing the count.
-    pub async fn number_after(&self, partition: i16, id: MessageId) -> Result<Option<u64>, Refusal> {
-        for _ in 0..NUMBER_ATTEMPTS {
-            let before = self.store.committed(partition)?;
-            let count = self.store.count_from(partition, id.successor(), Arc::from([]), 0).await?;
-            if self.store.committed(partition)? == before {
-                return Ok(count.exact.then(|| before.next_number.saturating_sub(count.messages)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// The messages that a worker has not finished. Up to `max_inspected` of them are read if the filter has prefixes or headers, or if
-    /// the store has no metadata on topics.
-    pub async fn backlog(&self, worker: &SubscriptionWorker, max_inspected: u64) -> Result<Backlog, StoreError> {
-        let (partition, from, filter) = (worker.partition(), worker.checkpoint().id.successor(), worker.filter());
-        if self.store.committed(partition)?.last < Some(from) {
-            return Ok(Backlog::new(Count { messages: 0, exact: true }, None));
-        }
-        if worker.awaits_survey() {
-            return Ok(lag::known_backlog(worker));
-        }
-        if !filter.conditions().is_empty() {
-            let first_number = self.number_after(partition, from.predecessor()).await.ok().flatten();
-            return lag::tally_backlog(worker, first_number, max_inspected).await;
-        }
-        if let Some(backlog) = self.store.backlog(partition, from, filter.store_topics()).await? {
-            return Ok(backlog);
-        }
-        let count = self.store.count_from(partition, from, filter.store_topics(), max_inspected).await?;
-        let mut scanner = MessageScanner::new(Arc::clone(&self.store), partition, filter, from, MessageId::MAX);
-        let oldest = if count.messages > 0 { scanner.next_message().await? } else { None };
-        Ok(Backlog::new(count, oldest.map(|slice| slice.first)))
+        Ok(Checkpoint { number: number_after(&*self.store, partition, id).await?, ..Checkpoint::first(id) })
     }
 }
 

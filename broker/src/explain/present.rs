@@ -10,7 +10,8 @@ use super::past::Subject;
 use crate::catalog::Queue;
 use crate::partition::{MessageScanner, count_between};
 use crate::subscription::{
-    Call, CallResult, Commands, LogEntry, Obstacle, Standing, Subscription, SubscriptionState, SubscriptionWorker, What, lag,
+    Call, CallResult, Commands, LagDetail, LogEntry, Obstacle, Standing, Subscription, SubscriptionState, SubscriptionWorker,
+    What,
 };
 
 /// With a filter, at most this many messages are read to count those that are ahead.
@@ -85,7 +86,7 @@ fn held(subscription: &Subscription, partition: i16, is_served: bool) -> Option<
 /// The oldest message that the worker has not finished, and how many lie before `id`.
 pub(super) async fn before(
     queue: &Queue,
-    worker: &SubscriptionWorker,
+    worker: &Arc<SubscriptionWorker>,
     id: MessageId,
 ) -> Result<(Option<MessageId>, u64), StoreError> {
     let from = worker.checkpoint().id.successor();
@@ -98,7 +99,6 @@ pub(super) async fn before(
         return Ok((first, stored));
     }
     // The store also counts finished messages, which the lag leaves out.
-    let backlog = queue.backlog(worker, 0).await?;
-    let lag = lag::count(worker, backlog.count.messages, backlog.oldest).await?;
+    let lag = worker.measure_lag(LagDetail::Count, 0).await?.messages;
     Ok((first, stored.min(lag.saturating_sub(1))))
 }

@@ -35,6 +35,6 @@ pub use lookup::{Found, look_up};
 pub use readers::{Finished, Unwanted, Wake};
 pub use scanner::{Fill, MessageScanner, MissingCounts};
 pub use survey::JointStart;
-pub use tally::{Shortcut, Tally, count_between};
+pub use tally::{Shortcut, Tally, count_between, number_after};
 pub use waiters::CommitWaiters;
 pub use walk::{Walked, walk};

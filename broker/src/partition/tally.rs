@@ -11,6 +11,8 @@ use super::filter::{TopicFilter, Wanted};
 use super::guide::Guide;
 use super::wanted::Outlook;
 
+/// Attempts to compute a running number while puts keep arriving.
+const NUMBER_ATTEMPTS: usize = 5;
 const READ_BYTES: usize = 256 << 10;
 /// A large message counts as one inspected message for each time that it has this size.
 const BYTES_PER_INSPECTION: usize = 512;
@@ -129,4 +131,16 @@ async fn count_topics(
     let all = store.count_from(partition, ids.start, topics, max_inspected).await?;
     let messages = all.messages.saturating_sub(if after.exact { after.messages } else { 0 });
     Ok(Count { messages, exact: all.exact && after.exact && store.committed(partition)? == committed })
+}
+
+/// The running number of the first message after `id`, used to count expired messages. `None` if puts keep changing the count.
+pub async fn number_after(store: &dyn QueueStore, partition: i16, id: MessageId) -> Result<Option<u64>, StoreError> {
+    for _ in 0..NUMBER_ATTEMPTS {
+        let before = store.committed(partition)?;
+        let count = store.count_from(partition, id.successor(), Arc::from([]), 0).await?;
+        if store.committed(partition)? == before {
+            return Ok(count.exact.then(|| before.next_number.saturating_sub(count.messages)));
+        }
+    }
+    Ok(None)
 }

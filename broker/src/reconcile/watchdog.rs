@@ -6,8 +6,8 @@ use std::time::Duration;
 use hqueue_metadata::MetadataStore;
 
 use super::letter_expiry::LetterExpiry;
-use crate::catalog::{Queue, QueueRegistry, expired};
-use crate::subscription::{Janitor, Subscription, SubscriptionWorker, clear_damaged_records, expiry};
+use crate::catalog::{Queue, QueueRegistry};
+use crate::subscription::{Janitor, Subscription, SubscriptionWorker, clear_damaged_records};
 use crate::time::Moment;
 
 /// A worker that is idle in two consecutive checks although it has work is restarted.
@@ -60,10 +60,7 @@ async fn check(queue: &Queue, subscription: &Subscription) {
         worker.catch_up();
         let is_stalled = SubscriptionWorker::is_stalled(&worker, last);
         // Store errors are reported by the next read.
-        let Ok(backlog) = queue.backlog(&worker, 0).await else { continue };
-        expiry::drop_missing(&worker, backlog.oldest).await;
-        expired::count_unread(queue, &worker).await;
-        let Some(oldest) = backlog.oldest else { continue };
+        let Ok(Some(oldest)) = worker.count_losses().await else { continue };
         behind_seconds = behind_seconds.max(now.saturating_sub(oldest.timestamp) / 1000);
         if is_stalled {
             tracing::error!(

@@ -17,6 +17,7 @@
 //! that have different tasks, where it must find a run too many and an idle slot.
 
 mod alerts;
+mod backlog;
 mod balancing;
 mod clients;
 mod cluster;
@@ -29,7 +30,6 @@ mod floods;
 mod handovers;
 mod history;
 mod jobs;
-mod lag;
 mod leases;
 mod many_slots;
 mod memory;

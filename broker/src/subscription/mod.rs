@@ -97,8 +97,10 @@ pub use transport::{
     AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder, Worker,
 };
 pub use trend::Trend;
+#[cfg(test)]
+pub use worker::STATES_BUILT;
 pub use worker::{
-    Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SeekPlan, Selected, SkippedKey,
-    SubscriptionWorker, TaskWorkload, Unfinished, Uninterrupted, Unreplayable, Unskippable, Workload, expiry_losses as expiry,
-    forecast, lag, list_jobs, prepare_workload,
+    Commands, Interrupted, KeyUnskippable, LagDetail, MeasuredLag, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention,
+    SeekPlan, Selected, SkippedKey, SubscriptionWorker, TaskWorkload, Unfinished, Uninterrupted, Unreplayable, Unskippable,
+    Workload, list_jobs,
 };

@@ -238,6 +238,7 @@ fn a_last_failure_makes_a_dead_letter_unless_it_may_be_an_outage() {
         [(Some(1), false, false, true), (None, true, false, false), (None, false, false, false), (None, false, true, true)];
     for (attempts, has_success, has_letter, is_dead) in cases {
         let (mut fixture, epoch) = after_crash();
+        fixture.options.max_span = crate::tasks::UNLIMITED_SPAN;
         fixture.disk.letter = has_letter.then(|| id(1));
         fixture.options.max_attempts = 1;
         fixture.crash();

@@ -19,8 +19,9 @@ use crate::api::status::counts::sum;
 use crate::api::subscribers::positions::{absolute, check_name, check_partitions, parse_position};
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
-use crate::catalog::{Change, Queue, expired};
+use crate::catalog::{Change, Queue};
 use crate::cluster::Feature;
+use crate::partition::number_after;
 use crate::peer::calls::{SeekPart, Skipped};
 use crate::peer::{Access, Route, ask};
 use crate::refusal::Refusal;
@@ -209,7 +210,11 @@ impl Seeks {
                 let Some(worker) = queue.worker(name, partition) else { continue };
                 id = id.min(worker.checkpoint().id);
             }
-            moves.push((partition, Checkpoint { number: queue.number_after(partition, id).await?, ..Checkpoint::at(id) }, guard));
+            moves.push((
+                partition,
+                Checkpoint { number: number_after(&*queue.store, partition, id).await?, ..Checkpoint::at(id) },
+                guard,
+            ));
         }
         if let Ok(subscription) = queue.subscription(name) {
             subscription.reporter().seeks.fetch_add(moves.len() as u64, Relaxed);
@@ -220,7 +225,7 @@ impl Seeks {
             let worker = self.open_worker(queue, name, partition).await;
             if let Some(worker) = &worker {
                 // A seek is also the way past a store that hangs.
-                let _ = timeout(EXPIRY_TIMEOUT, Box::pin(expired::count_before_seek(queue, worker))).await;
+                let _ = timeout(EXPIRY_TIMEOUT, Box::pin(worker.count_losses_before_seek())).await;
             }
             let is_stored = match worker {
                 Some(worker) if args.keep_waiting => self.replay(queue, &worker, checkpoint).await,

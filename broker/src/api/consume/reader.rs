@@ -31,6 +31,7 @@ use crate::api::{Messages, RequestContext};
 use crate::catalog::Queue;
 use crate::memory::ReplyBudget;
 use crate::memory::limit;
+use crate::partition::number_after;
 use crate::partition::{Fill, MessageScanner, TopicFilter};
 use crate::peer::Access;
 use crate::refusal::Refusal;
@@ -190,7 +191,7 @@ impl Reader {
                 PullCursor(&worker).commit(id)
             };
             if !PullCursor(&worker).is_stored(commit) {
-                PullCursor(&worker).note_number(commit, queue.number_after(partition, commit.id).await?);
+                PullCursor(&worker).note_number(commit, number_after(&*queue.store, partition, commit.id).await?);
                 self.broker.checkpoints.write_now(&worker).await;
             }
             if PullCursor(&worker).is_stored(commit) {

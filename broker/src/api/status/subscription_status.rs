@@ -15,7 +15,7 @@ use super::{keys, tasks, workers};
 use crate::catalog::Queue;
 use crate::problem;
 use crate::refusal::Refusal;
-use crate::subscription::{Behind, Status, Subscription, SubscriptionWorker, Workload, forecast, lag, prepare_workload};
+use crate::subscription::{Behind, LagDetail, MeasuredLag, Status, Subscription, SubscriptionWorker, Workload};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -117,7 +117,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         attempts: Some(workers.iter().map(|w| to_i32(w.checkpoint().attempts)).max().unwrap_or(0)),
         delivered: read(&counters.delivered),
         failed: read(&counters.failed),
-        expired_messages: Some(to_i64(forecast::expired_since_start(reporter, &workers))),
+        expired_messages: read(&counters.expired),
         total_expired: Some(to_i64(workers.iter().map(|worker| worker.discards().expired).fold(0, u64::saturating_add))),
         total_skipped: Some(to_i64(workers.iter().map(|worker| worker.discards().skipped).fold(0, u64::saturating_add))),
         dead_lettered: Some(to_i64(counters.dead_lettered.load(Ordering::Relaxed))),
@@ -146,7 +146,7 @@ pub async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refu
     lag_among(queue, subscription, queue.subscription_count()).await
 }
 
-/// The lag in a report on this many subscribers. Also finds the expired messages that the workers have yet to count.
+/// The lag in a report on this many subscribers. The workers also count the messages that have expired.
 pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: usize) -> Result<Lag, Refusal> {
     // Nothing below waits if the subscriber has caught up, and a report on thousands must not keep the thread.
     tokio::task::coop::consume_budget().await;
@@ -156,21 +156,21 @@ pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: 
     let behind: Vec<_> = queue.missing_workers(subscription).map(unknown).collect();
     let is_whole = behind.is_empty();
     let mut total = Lag { exact: is_whole, is_whole, behind, ..Lag::default() };
-    let count_until = Instant::now() + COUNT_PATIENCE;
+    let detail = LagDetail::Workload { deadline: Instant::now() + COUNT_PATIENCE };
     // With a filter the partitions share one budget, and so are read in turn.
     let is_filtered = !subscription.filter().is_all();
     // Conditions also spend it on messages that they exclude, so each partition gets a fixed share.
     let shares = if subscription.filter().conditions().is_empty() { 1 } else { subscription.workers().len().max(1) as u64 };
     for workers in subscription.workers().chunks(if is_filtered { 1 } else { CONCURRENT_PARTITIONS }) {
         let budget = max_inspected.saturating_sub(if is_filtered { total.messages } else { 0 }).min(max_inspected / shares);
-        let lags = try_join_all(workers.iter().map(|worker| partition_lag(queue, worker, budget, count_until))).await?;
+        let lags = try_join_all(workers.iter().map(|worker| partition_lag(queue, worker, detail, budget))).await?;
         for (worker, lag) in workers.iter().zip(lags) {
-            if lag.messages > 0 || !lag.exact {
+            if lag.messages > 0 || !lag.is_exact {
                 let partition = worker.partition();
-                total.behind.push(Behind { partition, messages: lag.messages, is_exact: lag.exact, oldest: lag.oldest });
+                total.behind.push(Behind { partition, messages: lag.messages, is_exact: lag.is_exact, oldest: lag.oldest });
             }
             total.messages += lag.messages;
-            total.exact &= lag.exact;
+            total.exact &= lag.is_exact;
             total.is_whole &= lag.is_whole;
             total.oldest = total.oldest.into_iter().chain(lag.oldest).min();
             total.workload.include(lag.workload);
@@ -182,78 +182,13 @@ pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: 
 async fn partition_lag(
     queue: &Queue,
     worker: &Arc<SubscriptionWorker>,
+    detail: LagDetail,
     max_inspected: u64,
-    count_until: Instant,
-) -> Result<Lag, Refusal> {
+) -> Result<MeasuredLag, StoreError> {
     if queue.ownership.is_suspended(worker.partition()) {
-        return Ok(Lag::default());
+        return Ok(MeasuredLag::default());
     }
-    let checkpoint = worker.checkpoint();
-    let committed = match queue.store.committed(worker.partition()) {
-        Err(StoreError::NotHeld { .. }) => return Ok(Lag::default()),
-        found => found?,
-    };
-    if committed.last <= Some(checkpoint.id) {
-        return Ok(Lag { exact: true, is_whole: true, ..Lag::default() });
-    }
-    prepare_workload(worker, count_until).await;
-    if worker.awaits_survey() {
-        let known = lag::known_backlog(worker);
-        let workload = Workload::of(worker, known.count.messages, known.oldest, 0).await;
-        return Ok(Lag {
-            messages: known.count.messages,
-            exact: false,
-            is_whole: false,
-            oldest: known.oldest.map(|id| Moment(id.timestamp)),
-            workload,
-            behind: Vec::new(),
-        });
-    }
-    let backlog = queue.backlog(worker, max_inspected).await?;
-    forecast::of_waiting(worker, backlog.oldest).await;
-    let report = worker.report();
-    let read = report.read_position;
-    if read.number.is_some()
-        && report.phase.reads()
-        && let Some(first) = queue.number_after(worker.partition(), read.id).await?
-    {
-        forecast::of_unread(worker, read, first);
-    }
-    let messages = lag::count(worker, backlog.count.messages, backlog.oldest).await?;
-    Ok(Lag {
-        messages,
-        workload: Workload::of(worker, messages, backlog.oldest, max_inspected).await,
-        exact: backlog.count.exact || backlog.count.messages == 0,
-        is_whole: true,
-        oldest: lag::oldest_waiting(worker, backlog.oldest, messages).await?.map(|id| Moment(id.timestamp)),
-        behind: Vec::new(),
-    })
-}
-
-/// Reads as few messages as possible, so the lag of a subscriber with a filter may be an upper bound.
-pub async fn count_lag(queue: &Queue, subscription: &Subscription) -> Result<u64, Refusal> {
-    subscription.catch_up();
-    let mut lag = 0;
-    for worker in subscription.workers() {
-        let partition = worker.partition();
-        let from = worker.checkpoint().id.successor();
-        if or_default_if_unowned(queue.store.committed(partition))?.last < Some(from) {
-            continue;
-        }
-        let filter = worker.filter();
-        let topics = worker.filter().store_topics();
-        let backlog = if filter.conditions().is_empty() {
-            queue.store.backlog(partition, from, Arc::clone(&topics)).await?
-        } else {
-            Some(queue.backlog(&worker, 0).await?)
-        };
-        let (count, oldest) = match backlog {
-            Some(backlog) => (backlog.count, backlog.oldest),
-            None => (queue.store.count_from(partition, from, topics, 0).await?, None),
-        };
-        lag += lag::count(&worker, count.messages, oldest).await?;
-    }
-    Ok(lag)
+    worker.measure_lag(detail, max_inspected).await
 }
 
 /// Whether a merged status lacks a partition that the subscriber reads, because its owner has not started a worker yet.

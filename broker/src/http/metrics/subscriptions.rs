@@ -13,7 +13,6 @@ use super::workload::WorkloadMetrics;
 use crate::api::{is_lag_pending, subscription_status};
 use crate::catalog::Queue;
 use crate::subscription::Subscription;
-use crate::subscription::forecast;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct StateLabels {
@@ -88,10 +87,7 @@ impl SubscriptionMetrics {
             }
             self.delivered.get_or_create(&labels).inc_by(counters.delivered.load(Ordering::Relaxed));
             self.reread.get_or_create(&labels).inc_by(counters.reread.load(Ordering::Relaxed));
-            let expired = forecast::expired_since_start(reporter, &subscription.workers());
-            self.expired
-                .get_or_create(&labels)
-                .inc_by(counters.expired_scraped.fetch_max(expired, Ordering::Relaxed).max(expired));
+            self.expired.get_or_create(&labels).inc_by(counters.expired.load(Ordering::Relaxed));
             self.damaged.get_or_create(&labels).inc_by(counters.damaged.load(Ordering::Relaxed));
             self.dead_lettered.get_or_create(&labels).inc_by(counters.dead_lettered.load(Ordering::Relaxed));
             let state = subscription.status().state().name();

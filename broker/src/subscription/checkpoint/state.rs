@@ -71,6 +71,12 @@ impl CheckpointState {
 
     /// Records progress. Returns an urgency if the caller has to queue the worker for a write.
     pub fn advance(&mut self, progress: Checkpoint, token: Option<u64>, urgency: Urgency) -> Option<Urgency> {
+        self.follow(progress, token, urgency);
+        self.change.filter(|urgency| !self.set_queued(*urgency, true))
+    }
+
+    /// Records progress, and leaves it to the next [`advance`](Self::advance) to ask for the write.
+    pub fn follow(&mut self, progress: Checkpoint, token: Option<u64>, urgency: Urgency) {
         let next = Checkpoint { began: self.current.began, version: self.current.version, ..progress };
         if std::mem::replace(&mut self.token, token) != token {
             self.change = Some(Urgency::Prompt);
@@ -78,7 +84,6 @@ impl CheckpointState {
         if std::mem::replace(&mut self.current, next) != next && self.change != Some(Urgency::Prompt) {
             self.change = Some(urgency);
         }
-        self.change.filter(|urgency| !self.set_queued(*urgency, true))
     }
 
     /// Makes a lazy write that is waiting a prompt one.

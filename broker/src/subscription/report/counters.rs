@@ -21,8 +21,6 @@ pub struct Counters {
     /// Messages that were read from the log after their first read.
     pub reread: AtomicU64,
     pub expired: AtomicU64,
-    /// The highest value that the metrics have shown for that, which includes a forecast and must never fall.
-    pub expired_scraped: AtomicU64,
     pub damaged: AtomicU64,
     pub dead_lettered: AtomicU64,
     /// Tells how recently a scrape of the metrics had time to read the lag.

@@ -1,7 +1,7 @@
 //! The rules for failures in `docs/guarantees.md`, on one broker.
 
 use super::*;
-use crate::subscription::lag;
+use crate::subscription::LagDetail;
 
 const NOT_FOUND: Fate = Fate::Poison(Misbehavior::Breaks);
 const ERROR: Fate = Fate::Poison(Misbehavior::MinusOne);
@@ -121,12 +121,13 @@ fn finished_messages_that_are_gone_do_not_lower_the_lag() {
         let Broker { subscription, store, .. } = simulation.broker();
         subscription.set_paused(true);
         let worker = subscription.worker(0).unwrap();
+        let lag = async || worker.measure_lag(LagDetail::Age, 0).await.unwrap().messages;
         simulation.put(0, &[Fate::Good; 5]);
-        assert_eq!(lag::count(&worker, 36, None).await.unwrap(), 6);
+        assert_eq!(lag().await, 6);
         store.truncate().await.unwrap();
         simulation.put(0, &[Fate::Good; 20]);
-        assert_eq!(lag::count(&worker, 20, None).await.unwrap(), 20);
+        assert_eq!(lag().await, 20);
         subscription.truncated();
-        assert_eq!(lag::count(&worker, 20, None).await.unwrap(), 20);
+        assert_eq!(lag().await, 20);
     });
 }

@@ -10,7 +10,6 @@ use hqueue_delivery::{Applied, Ending, Finished, How, IdRanges, Letter, Loss, Pr
 use hqueue_metadata::Discards;
 use hqueue_protocol::id::MessageId;
 
-use super::backlog::uncounted::Uncounted;
 use super::context::WorkerContext;
 use crate::subscription::checkpoint::CheckpointState;
 use crate::subscription::outcome::{AcceptedRequest, Exchange, Outcome};
@@ -46,14 +45,15 @@ pub(super) struct EndingRecorder {
     partition: i16,
     /// The expired and the damaged messages that have yet to be logged. Many scans can share one line.
     unlogged: (u64, u64),
-    pub(super) uncounted: Option<Box<Uncounted>>,
+    /// The checkpoint before the first of them.
+    lost_after: MessageId,
     /// The jobs that the latest step of a turn has skipped, until the turn takes them.
     pub(super) stale: Vec<(RangeInclusive<MessageId>, Stale)>,
 }
 
 impl EndingRecorder {
     pub(super) const fn new(context: Arc<WorkerContext>, partition: i16) -> Self {
-        Self { context, partition, unlogged: (0, 0), uncounted: None, stale: Vec::new() }
+        Self { context, partition, unlogged: (0, 0), lost_after: MessageId::MIN, stale: Vec::new() }
     }
 
     pub(super) fn enter(&mut self, ending: Ending, circumstances: &mut Circumstances<'_, '_>, checkpoint: &mut CheckpointState) {
@@ -102,11 +102,10 @@ impl EndingRecorder {
         self.unlogged == (0, 0)
     }
 
-    /// Logs the messages that were lost after this checkpoint.
-    pub(super) fn log_losses(&mut self, after: MessageId) {
+    pub(super) fn log_losses(&mut self) {
         if !self.is_logged() {
             let (expired, damaged) = std::mem::take(&mut self.unlogged);
-            self.context.reporter.log_missing(self.partition, after, expired, damaged);
+            self.context.reporter.log_missing(self.partition, self.lost_after, expired, damaged);
         }
     }
 
@@ -170,15 +169,16 @@ impl EndingRecorder {
     }
 
     fn enter_gone(&mut self, ending: Ending, why: Loss, checkpoint: &mut CheckpointState) {
+        if self.is_logged() {
+            self.lost_after = checkpoint.current().id;
+        }
         let counters = &self.context.reporter.counters;
         let (expired, damaged) = &mut self.unlogged;
         match why {
             Loss::Expired => {
                 store(checkpoint, ending.messages, |discards, messages| {
                     discards.expired = discards.expired.saturating_add(messages);
-                    // The time of a loss that a status has shown stays the same.
-                    let shown = self.uncounted.as_ref().filter(|uncounted| uncounted.total >= discards.expired);
-                    discards.expired_at = shown.map_or_else(Moment::now, |uncounted| uncounted.seen_at).0;
+                    discards.expired_at = Moment::now().0;
                 });
                 counters.expired.fetch_add(ending.messages, Relaxed);
                 *expired += ending.messages;

@@ -94,6 +94,15 @@ impl StateCell {
         StateGuard { slot, awake: Some(awake) }
     }
 
+    /// Returns the checkpoint instead if the worker rests.
+    pub(super) fn lock_if_awake(&self) -> Result<StateGuard<'_>, Checkpoint> {
+        let mut slot = self.slot.lock();
+        match slot.awake.take() {
+            None => Err(slot.resting.checkpoint.current()),
+            awake => Ok(StateGuard { slot, awake }),
+        }
+    }
+
     /// Locks the cell if the worker rests. Whatever visits all workers uses this to avoid rebuilding their states.
     pub(super) fn resting(&self) -> Option<MappedMutexGuard<'_, Resting>> {
         MutexGuard::try_map(self.slot.lock(), |slot| slot.awake.is_none().then_some(&mut slot.resting)).ok()
@@ -114,6 +123,8 @@ fn awaken(
     progress: Progress,
     last: Option<MessageId>,
 ) -> Box<Awake> {
+    #[cfg(test)]
+    super::checks::STATES_BUILT.set(super::checks::STATES_BUILT.get() + 1);
     let checkpoint = resting.checkpoint.current();
     let filter = context.filter();
     let can_dead_letter = context.can_dead_letter();

@@ -8,6 +8,8 @@ use hqueue_delivery::{Delivery, LANE_BYTES};
 const LANES_PER_EVENT: usize = 8;
 
 thread_local! {
+    /// How often a worker has built its state, at its start or after a rest.
+    pub static STATES_BUILT: Cell<u64> = const { Cell::new(0) };
     /// The events that pass before the next check. It is not random, because that would change what a seed does.
     static UNCHECKED: Cell<usize> = const { Cell::new(0) };
 }

@@ -40,10 +40,11 @@ mod summary;
 mod takeover;
 mod turn;
 
-pub use backlog::forecast;
-pub use backlog::lag;
+pub use backlog::lag::{LagDetail, MeasuredLag};
 pub use backlog::task_load::TaskWorkload;
-pub use backlog::workload::{Workload, prepare_workload};
+pub use backlog::workload::Workload;
+#[cfg(test)]
+pub use checks::STATES_BUILT;
 pub use commands::Commands;
 pub use commands::by_message::{KeyUnskippable, SkippedKey, Unskippable};
 pub use commands::by_task::Selected;
@@ -53,7 +54,6 @@ pub use commands::redrive::{NO_ANSWER, REDELIVERY_PATIENCE};
 pub use commands::unfinished::{SeekPlan, Unfinished};
 pub use context::{Retention, WorkerContext};
 pub use dead_letters::gate::LetterGate;
-pub use expiry::losses as expiry_losses;
 pub use progress::RecordDamage;
 pub use progress::pull_cursor::PullCursor;
 pub use progress::seek::Unreplayable;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::account::{self, CallReport, Circumstances};
 use super::dead_letters::writer;
-use super::progress::note_streak_change;
+use super::progress;
 use super::read::reader::BatchReader;
 use super::subscription_worker::SubscriptionWorker;
 use super::takeover::adoption::adopt;
@@ -232,7 +232,7 @@ impl Source for SubscriptionWorker {
     }
 
     fn store_checkpoint(self: Arc<Self>) {
-        self.update(note_streak_change);
+        self.update(progress::note_streak_change);
     }
 
     fn note_job(self: Arc<Self>, batch: &Batch, worker: Option<u64>) {

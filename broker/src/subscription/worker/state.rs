@@ -4,17 +4,16 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use hqueue_delivery::{Action, CallId, CallTable, Delivery, Demand, Event, How, Losses, Phase, Request, Stale};
-use hqueue_metadata::{Checkpoint, Discards};
+use hqueue_metadata::Checkpoint;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::account::{Circumstances, EndingRecorder};
 use super::backlog::Counting;
-use super::backlog::uncounted::Uncounted;
 use super::commands::CommandState;
 use super::dead_letters::Letters;
 use super::expiry::Expiry;
-use super::progress::{ProgressState, advance_checkpoint};
+use super::progress::{self, ProgressState};
 use super::read::Reading;
 use super::schedule::Scheduling;
 use super::takeover::Takeover;
@@ -82,7 +81,6 @@ impl WorkerState {
             && self.commands.can_rest()
             && self.counting.can_rest()
             && self.account.is_logged()
-            && self.uncounted() == (0, 0)
             && self.holds_only_checkpoint()
     }
 
@@ -125,12 +123,9 @@ impl WorkerState {
 
     /// Ends a change. Returns an urgency if the caller has to queue the worker for a checkpoint write.
     pub(super) fn record_progress(&mut self) -> Option<Urgency> {
-        self.account.log_losses(self.checkpoint.current().id);
-        if self.uncounted() == (0, 0) {
-            self.account.uncounted = None;
-        }
+        self.account.log_losses();
         self.letters.review_skip(&self.delivery, self.is_closed);
-        advance_checkpoint(self)
+        progress::advance_checkpoint(self)
     }
 
     pub(super) fn handle(&mut self, event: Event<'_>) -> Losses {
@@ -190,42 +185,6 @@ impl WorkerState {
             self.account.enter_interrupted(call, to);
         }
         self.account.enter_interrupted_jobs(self.delivery.hold().awaited_messages().filter(|id| *id <= to));
-    }
-
-    /// How many waiting and how many unread messages are known to have expired, and are not counted yet.
-    pub(super) fn uncounted(&self) -> (u64, u64) {
-        let Some(uncounted) = &self.account.uncounted else { return (0, 0) };
-        uncounted.messages(&self.delivery.report(), self.checkpoint.past().discards.expired)
-    }
-
-    pub(super) fn note_uncounted(&mut self, change: impl FnOnce(&mut Uncounted)) {
-        let before = self.discards();
-        change(self.account.uncounted.get_or_insert_with(Uncounted::new));
-        let total = self.discards().expired;
-        if let Some(uncounted) = &mut self.account.uncounted {
-            uncounted.total = total;
-            uncounted.seen_at = if total > before.expired { Moment::now() } else { Moment(before.expired_at) };
-        }
-    }
-
-    /// Has those messages counted. This must come before any change after which a read would not find them missing.
-    pub(super) fn report_uncounted(&mut self) {
-        if let Some(start) = self.account.uncounted.as_deref().map(Uncounted::log_start) {
-            self.handle(Event::Removed(start));
-            self.account.uncounted = None;
-            self.account.log_losses(self.checkpoint.current().id);
-        }
-    }
-
-    /// The stored counts of the messages that have left unfinished, together with the uncounted ones.
-    pub(super) fn discards(&self) -> Discards {
-        let mut discards = self.checkpoint.past().discards;
-        let (waiting, unread) = self.uncounted();
-        if let Some(uncounted) = self.account.uncounted.as_ref().filter(|_| waiting + unread > 0) {
-            discards.expired = discards.expired.saturating_add(waiting + unread);
-            discards.expired_at = discards.expired_at.max(uncounted.seen_at.0);
-        }
-        discards
     }
 
     /// Whether a damaged record has stopped delivery.

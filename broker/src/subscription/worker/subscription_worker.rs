@@ -10,13 +10,13 @@ use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::backlog::lag::LastTally;
+use super::backlog::store_counts::LastTally;
 use super::cell::{StateCell, StateGuard};
 use super::commands::{CommandSignal, sweeper};
 use super::context::WorkerContext;
 use super::dead_letters::{RemovalLock, removal, writer};
 use super::expiry::{log_start, truncation};
-use super::progress::{ProgressLocks, keeper, record_loss};
+use super::progress::{self, ProgressLocks, keeper, record_loss};
 use super::read::filter_change::{self, FilterChanges};
 use super::read::selection::StoredSelection;
 use super::state::WorkerState;
@@ -159,6 +159,15 @@ impl SubscriptionWorker {
         writer::schedule(self, &mut state);
         removal::schedule(self, &mut state);
         sweeper::schedule(self, &mut state);
+        self.schedule(state);
+        result
+    }
+
+    /// Like [`update`](Self::update), for a change that a crash may lose and that must cause no write. The next update stores it.
+    pub(super) fn update_unstored<T>(self: &Arc<Self>, change: impl FnOnce(&mut WorkerState) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        progress::advance_unstored(&mut state);
         self.schedule(state);
         result
     }

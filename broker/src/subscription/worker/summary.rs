@@ -50,7 +50,7 @@ pub struct Summary {
 impl SubscriptionWorker {
     /// The messages that have left unfinished since the subscriber was added.
     pub fn discards(&self) -> Discards {
-        if self.is_resting() { self.state.checkpoint().past().discards } else { self.lock().discards() }
+        self.state.checkpoint().past().discards
     }
 
     /// The task and the start of the job that each call is running, if that task is known.
@@ -97,7 +97,7 @@ impl WorkerState {
             is_span_full: self.reading.has_unread() && report.is_span_full,
             record_failure: self.progress.failure().map(str::to_owned),
             damage: if self.is_stopped() { self.progress.damage().cloned() } else { None },
-            discards: self.discards(),
+            discards: self.checkpoint.past().discards,
             unknown_tasks: self.delivery.details().unknown_tasks(),
             is_memory_full: self.reading.has_unread() && self.delivery.details().is_cramped(),
             is_pulled: self.progress.is_pulled(),

@@ -23,7 +23,7 @@ use crate::memory::{MemoryPlan, Use};
 use crate::peer::ask_all;
 use crate::peer::calls::{PartitionLag, ReadHistory, ReadLag, ReadUsage, Sample, Usage};
 use crate::refusal::Refusal;
-use crate::subscription::lag;
+use crate::subscription::LagDetail;
 use crate::time::Moment;
 
 /// A result for the cluster, and a warning for each broker that is missing from it.
@@ -89,19 +89,14 @@ impl Figures {
             let max_inspected = MAX_INSPECTED / workers.len().max(1) as u64;
             for worker in workers {
                 let lag = partitions.entry(worker.partition()).or_default();
-                lag.is_estimate |= worker.awaits_survey();
-                let count = async {
-                    let backlog = queue.backlog(&worker, max_inspected).await?;
-                    let messages = lag::count(&worker, backlog.count.messages, backlog.oldest).await?;
-                    Ok((messages, lag::oldest_waiting(&worker, backlog.oldest, messages).await?, backlog))
-                };
-                let Some((messages, oldest, backlog)) = probe.read(count).await else {
+                let Some(measured) = probe.read(async { Ok(worker.measure_lag(LagDetail::Age, max_inspected).await?) }).await
+                else {
                     lag.is_estimate = true;
                     continue;
                 };
-                lag.messages += messages;
-                lag.is_estimate |= !backlog.count.exact && backlog.count.messages > 0;
-                let age_ms = oldest.map_or(0, |id| Moment::now().0.saturating_sub(id.timestamp).max(0));
+                lag.messages += measured.messages;
+                lag.is_estimate |= !measured.is_exact;
+                let age_ms = measured.oldest.map_or(0, |at| Moment::now().0.saturating_sub(at.0).max(0));
                 lag.age_ms = lag.age_ms.max(age_ms.unsigned_abs());
             }
         }

@@ -10,8 +10,9 @@ use super::Figures;
 use super::history::{INTERVAL_MS, Series};
 use crate::api::status::digests::is_large;
 use crate::api::status::probe::StoreProbe;
-use crate::api::status::subscription_status::count_lag;
 use crate::peer::calls::{Point, Sample};
+use crate::refusal::Refusal;
+use crate::subscription::{LagDetail, Subscription};
 use crate::time::Moment;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -96,11 +97,7 @@ impl Figures {
                 let series = Series::of(queue.uid, Some(&reporter.name));
                 let delivered = counters.rate((series, Counted::Messages), reporter.counters.delivered.load(Relaxed));
                 let failed = counters.rate((series, Counted::Failures), reporter.counters.failed.load(Relaxed));
-                let lag = if skips_idle && subscription.is_idle() {
-                    Some(0)
-                } else {
-                    probe.read(count_lag(&queue, &subscription)).await
-                };
+                let lag = if skips_idle && subscription.is_idle() { Some(0) } else { probe.read(total_lag(&subscription)).await };
                 is_known &= lag.is_some();
                 let point = Point { published: 0.0, delivered, failed, lag: lag.unwrap_or_default() };
                 sum += point;
@@ -115,4 +112,14 @@ impl Figures {
         }
         is_known.then_some((total, points))
     }
+}
+
+/// Reads as few messages as possible, so the lag of a subscriber with a filter may be an upper bound.
+async fn total_lag(subscription: &Subscription) -> Result<u64, Refusal> {
+    subscription.catch_up();
+    let mut lag = 0;
+    for worker in subscription.workers() {
+        lag += worker.measure_lag(LagDetail::Count, 0).await?.messages;
+    }
+    Ok(lag)
 }

@@ -1,112 +1,152 @@
-//! Counts a partition's backlog from the store and the worker's report, without the messages that were finished out of order.
+//! Measures a partition's lag. Every figure about a backlog comes from [`calculate`].
 
 use std::sync::Arc;
 
-use hqueue_protocol::id::MessageId;
-use hqueue_storage::store::{Backlog, Count, StoreError};
-use parking_lot::Mutex;
+use hqueue_storage::store::StoreError;
+use tokio::time::Instant;
 
-use crate::partition::{MessageScanner, Shortcut, Tally, count_between};
+use super::snapshot::{Load, Snapshot};
+use super::store_counts::StoreCounts;
+use super::task_load::Basis;
+use super::workload::{Workload, prepare_workload};
+use crate::subscription::worker::expiry::losses;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
+use crate::time::Moment;
 
-/// A count of the backlog, with the start, first running number and filter fingerprint for which it is valid.
-type KeyedTally = ((MessageId, u64, u64), Tally);
+/// How much a measurement finds out. Each level includes those before it, and can take more reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LagDetail {
+    Count,
+    Age,
+    /// Also counts the messages that have expired. What is not counted by `deadline` is ready for a later measurement.
+    Workload {
+        deadline: Instant,
+    },
+}
 
-/// The latest count for a filter with conditions. The next one continues it.
+/// The default stands for an unknown lag.
 #[derive(Debug, Default)]
-pub struct LastTally(Mutex<Option<Box<KeyedTally>>>);
-
-/// The unfinished messages that a worker has read, which are at least part of its backlog.
-pub fn known_backlog(worker: &SubscriptionWorker) -> Backlog {
-    let mut backlog = Backlog::new(Count { messages: 0, exact: false }, None);
-    if !worker.is_resting() {
-        let report = worker.report();
-        backlog.count.messages = report.unfinished;
-        backlog.oldest = report.oldest;
-    }
-    backlog
+pub struct MeasuredLag {
+    pub messages: u64,
+    pub is_exact: bool,
+    /// The store has been asked, so `messages` is not too low.
+    pub is_whole: bool,
+    /// When the oldest unfinished message arrived, leaving out the jobs that are in their first attempt.
+    pub oldest: Option<Moment>,
+    pub workload: Workload,
 }
 
-/// Counts the backlog of a filter that the store cannot count. While the checkpoint rests, each call continues the previous one.
-///
-/// `first_number` is the running number of the first stored message after the checkpoint, which changes when messages are removed.
-pub async fn tally_backlog(
-    worker: &SubscriptionWorker,
-    first_number: Option<u64>,
-    max_inspected: u64,
-) -> Result<Backlog, StoreError> {
-    let from = worker.checkpoint().id.successor();
-    let filter = worker.filter();
-    let key = if filter.hides_messages() { None } else { first_number.map(|number| (from, number, filter.fingerprint())) };
-    let earlier = worker.tally.0.lock().as_deref().copied().filter(|(earlier, _)| Some(*earlier) == key);
-    let mut tally = earlier.map_or(Tally::starting_at(from), |(_, tally)| tally);
-    // A map knows nothing of removed dead letters.
-    let shortcut =
-        (!filter.hides_messages()).then(|| Shortcut { guide: worker.guide(), first_stored: first_number.unwrap_or(0) });
-    let store = &*worker.context.store;
-    let mut backlog = tally.extend(store, worker.partition(), &filter, shortcut.as_ref(), MessageId::MAX, max_inspected).await?;
-    *worker.tally.0.lock() = if worker.is_resting() { None } else { key.map(|key| Box::new((key, tally))) };
-    // A key with a backlog keeps the checkpoint far behind, but delivery has already counted what it has read since.
-    if !backlog.count.exact {
-        let report = worker.report();
-        if report.unfinished > 0 && report.finished_unread == 0 {
-            let counted = report.finished + report.unfinished + count_after(worker, report.read_position.id).await?;
-            backlog.count.messages = backlog.count.messages.min(counted);
+impl SubscriptionWorker {
+    /// Reads about `max_inspected` messages at most. Beyond that, the lag of a subscriber with a filter is an upper bound.
+    pub async fn measure_lag(self: &Arc<Self>, detail: LagDetail, max_inspected: u64) -> Result<MeasuredLag, StoreError> {
+        let committed = match self.context.store.committed(self.partition()) {
+            Err(StoreError::NotHeld { .. }) => return Ok(MeasuredLag::default()),
+            found => found?,
+        };
+        if committed.last <= Some(self.checkpoint().id) {
+            return Ok(MeasuredLag { is_exact: true, is_whole: true, ..MeasuredLag::default() });
         }
-    }
-    Ok(backlog)
-}
-
-/// The lag, given how many messages the store has after the checkpoint, and the oldest of them if it is known.
-pub async fn count(worker: &SubscriptionWorker, stored: u64, oldest: Option<MessageId>) -> Result<u64, StoreError> {
-    let report = worker.report();
-    // Finished messages may have expired, and a new filter may count others than delivery did.
-    let is_intact = report.finished == 0 || (oldest.is_some() && oldest <= report.oldest);
-    if stored == 0 || (is_intact && !report.spans_filters) {
-        return Ok(stored.saturating_sub(report.finished).max(stored.min(report.unfinished.max(1))));
-    }
-    let later = count_after(worker, report.read_position.id).await?.saturating_sub(report.finished_unread);
-    let (expired, _) = worker.lock().uncounted();
-    Ok((later + report.unfinished.saturating_sub(expired)).clamp(1, stored))
-}
-
-async fn count_after(worker: &SubscriptionWorker, id: MessageId) -> Result<u64, StoreError> {
-    let store = &*worker.context.store;
-    let filter = worker.filter();
-    if !filter.conditions().is_empty() {
-        return Ok(count_between(store, worker.partition(), &filter, id.successor()..MessageId::MAX, 0).await?.messages);
-    }
-    let topics = filter.store_topics();
-    Ok(match store.backlog(worker.partition(), id.successor(), Arc::clone(&topics)).await? {
-        Some(backlog) => backlog.count.messages,
-        None => store.count_from(worker.partition(), id.successor(), topics, 0).await?.messages,
-    })
-}
-
-/// The message whose age is the lag in seconds, given the oldest unfinished one and the number of all unfinished ones.
-///
-/// A worker may take hours for a job without being behind, so a job in its first attempt does not count.
-pub async fn oldest_waiting(
-    worker: &SubscriptionWorker,
-    oldest: Option<MessageId>,
-    lag: u64,
-) -> Result<Option<MessageId>, StoreError> {
-    if oldest.is_none() || worker.is_resting() {
-        return Ok(oldest);
-    }
-    let unread_from = {
-        let state = worker.lock();
-        if !state.delivery.has_running_jobs() {
-            return Ok(oldest);
+        if let LagDetail::Workload { deadline } = detail {
+            prepare_workload(self, deadline).await;
         }
-        let report = state.delivery.report();
-        match state.delivery.details().oldest_not_running() {
-            Some(id) => return Ok(oldest.max(Some(id))),
-            None if lag <= report.unfinished => return Ok(None),
-            None => report.read_position.id.successor(),
+        let mut snapshot = Snapshot::take(self, detail);
+        if self.awaits_survey() {
+            return Ok(calculate(snapshot, StoreCounts::default()));
         }
-    };
-    let store = Arc::clone(&worker.context.store);
-    let mut scanner = MessageScanner::new(store, worker.partition(), worker.filter(), unread_from, MessageId::MAX);
-    Ok(scanner.next_message().await?.map(|slice| slice.first))
+        let mut counts = Box::pin(StoreCounts::read(self, &snapshot, detail, max_inspected)).await?;
+        let lacks_read = counts.read.is_some();
+        if snapshot.load.is_some() && Box::pin(losses::notice_for_status(self, lacks_read)).await {
+            snapshot = Snapshot::take(self, detail);
+            counts = Box::pin(StoreCounts::read(self, &snapshot, detail, max_inspected)).await?;
+        }
+        Ok(MeasuredLag { is_whole: true, ..calculate(snapshot, counts) })
+    }
+}
+
+fn calculate(snapshot: Snapshot, counts: StoreCounts) -> MeasuredLag {
+    let read = counts.read.map_or(snapshot.unfinished, |stored| stored.min(snapshot.unfinished));
+    let unread = counts.unread.saturating_sub(snapshot.finished_unread);
+    let oldest_read =
+        snapshot.oldest_not_running.filter(|_| read > 0).map(|id| counts.first_stored.map_or(id, |first| first.max(id)));
+    let oldest = oldest_read.or(counts.first_unread.filter(|_| unread > 0));
+    let messages = read + unread;
+    let read_to = Moment(snapshot.read_to.timestamp);
+    let workload = snapshot.load.filter(|_| messages > 0).map(|load| divide(load, read, unread, read_to, &counts));
+    MeasuredLag {
+        messages,
+        is_exact: counts.is_exact,
+        is_whole: false,
+        oldest: oldest.map(|id| Moment(id.timestamp)),
+        workload: workload.unwrap_or_default(),
+    }
+}
+
+/// Divides the `read` and the `unread` part of a lag into ready, running and waiting messages, in all and for each task.
+fn divide(load: Load, read: u64, unread: u64, read_to: Moment, counts: &StoreCounts) -> Workload {
+    let Load { mut known, is_suspended, paused, totals } = load;
+    let running = known.running.min(read);
+    let mut workload = Workload { running, lacks_tasks: totals.is_none(), ..Workload::default() };
+    if !is_suspended {
+        let ready_read = known.ready.min(read - running);
+        let ready_unread = if known.holds_unread { 0 } else { unread.saturating_sub(counts.paused) };
+        let read_due = known
+            .due_ms
+            .filter(|_| ready_read > 0)
+            .map(|due_ms| counts.first_stored.map_or(due_ms, |id| due_ms.max(id.timestamp)));
+        let first_ready = counts.first_unpaused.filter(|_| ready_unread > 0);
+        let unread_due = first_ready.and_then(|id| known.unread_freed_ms.max(Some(id.timestamp)));
+        workload.ready = ready_read + ready_unread;
+        workload.due = read_due.into_iter().chain(unread_due).min().map(Moment);
+    }
+    if let Some(totals) = totals.filter(|totals| !totals.is_empty()) {
+        for (task, jobs) in &counts.other_calls {
+            known.tasks.entry(*task).or_default().running += jobs;
+        }
+        let lag = read + unread;
+        let waiting = lag - workload.ready - running;
+        let other_due = known.other_due_ms.map_or(read_to, |due_ms| read_to.min(Moment(due_ms)));
+        let basis = Basis { lag, waiting, due: workload.due, other_due, known: known.tasks, paused };
+        workload.add_tasks(basis.divide(totals));
+    }
+    workload
+}
+
+#[cfg(test)]
+mod tests {
+    use hqueue_protocol::id::MessageId;
+
+    use super::*;
+
+    const fn id(timestamp: i64) -> MessageId {
+        MessageId::new(timestamp, 0)
+    }
+
+    /// Of four unfinished messages, one is running and one has been ready since the time 20. Five more are unread.
+    fn inputs() -> (Snapshot, StoreCounts) {
+        let mut load = Load::default();
+        load.known.running = 1;
+        load.known.add_ready(1, Some(20));
+        let snapshot =
+            Snapshot { read_to: id(40), unfinished: 4, oldest_not_running: Some(id(15)), ..Snapshot::at(id(10), Some(load)) };
+        let first = Some(id(50));
+        (snapshot, StoreCounts { unread: 5, first_unread: first, first_unpaused: first, ..StoreCounts::default() })
+    }
+
+    fn figures(lag: &MeasuredLag) -> (u64, u64, u64, Option<i64>, Option<i64>) {
+        let Workload { ready, running, due, .. } = lag.workload;
+        (lag.messages, ready, running, lag.oldest.map(|at| at.0), due.map(|at| at.0))
+    }
+
+    #[test]
+    fn read_and_unread_messages_add_up() {
+        let (snapshot, counts) = inputs();
+        assert_eq!(figures(&calculate(snapshot, counts)), (9, 6, 1, Some(15), Some(20)));
+    }
+
+    #[test]
+    fn messages_that_the_store_has_lost_or_that_are_paused_are_left_out() {
+        let (snapshot, counts) = inputs();
+        let counts = StoreCounts { read: Some(0), paused: 2, first_unpaused: Some(id(60)), ..counts };
+        assert_eq!(figures(&calculate(snapshot, counts)), (5, 3, 0, Some(50), Some(60)));
+    }
 }

@@ -1,10 +1,20 @@
-//! Counts a partition's backlog for `status` and the metrics.
+//! Counts a partition's lag, and divides it into ready, running and waiting messages, for `status`, the metrics and autoscalers.
+//!
+//! The worker knows the messages that it has read, and only the store knows the later ones. So a measurement takes one `snapshot` of the
+//! worker under its lock, and asks the store about what follows the snapshot's read position (`store_counts`). The pure function in `lag`
+//! adds the two. Delivery can go on meanwhile, because each message is on one side of that position. A measurement writes nothing, and
+//! does not wake a resting worker.
+//!
+//! For example, the worker has read ten jobs, of which six have finished, one is running and three wait for retries. The store has five
+//! more. The lag is nine: five ready, one running and three waiting.
+//!
+//! Neither side knows every job's task. `task_counts` keeps a total for each, and `task_load` counts it and divides it like the lag.
 
-pub mod forecast;
 pub mod lag;
+mod snapshot;
+pub mod store_counts;
 mod task_counts;
 pub mod task_load;
-pub mod uncounted;
 pub mod workload;
 
 use hqueue_delivery::{Delivery, Ending, Event, How};

@@ -11,7 +11,6 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, timeout_at};
 
 use super::task_counts::{TaskCounts, TaskTotal};
-use crate::partition::{Found, look_up};
 use crate::subscription::worker::commands::inventory::{Inventory, read_from};
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
@@ -115,17 +114,6 @@ async fn count_unread(worker: &Arc<SubscriptionWorker>, last: MessageId) -> Opti
 }
 
 impl Basis {
-    /// Counts each of these calls toward the task of its first job.
-    pub(super) async fn add_calls(&mut self, worker: &SubscriptionWorker, calls: Vec<(MessageId, u64)>) {
-        for (first, jobs) in calls {
-            if let Ok(Found::Stored(slice)) = look_up(&*worker.context.store, worker.partition(), first).await
-                && let Some(Ok(job)) = slice.messages().next()
-            {
-                self.known.entry(TopicId::of(job.topic)).or_default().running += jobs;
-            }
-        }
-    }
-
     pub(super) fn divide(&self, totals: Vec<TaskTotal>) -> Vec<TaskWorkload> {
         // The totals may still have jobs that have expired.
         let unfinished = apportion(self.lag, totals.iter().map(|total| total.unfinished).collect());

@@ -78,16 +78,6 @@ impl Unfinished {
         Self::below(worker, MessageId::MAX).await.0
     }
 
-    /// How many of those that have been read are known to be below this id.
-    pub async fn count_below(worker: &Arc<SubscriptionWorker>, stop: MessageId) -> u64 {
-        let report = worker.report();
-        if stop > report.read_position.id {
-            return report.unfinished;
-        }
-        let (unfinished, _) = Self::below(worker, stop).await;
-        unfinished.census.split_at(stop).0
-    }
-
     /// Removes the finished messages from these. They all stay if the record cannot be read.
     pub async fn select(worker: &Arc<SubscriptionWorker>, slices: Vec<StoredSlice>) -> Result<Vec<StoredSlice>, WireError> {
         let Some(last) = slices.last() else { return Ok(slices) };

@@ -39,14 +39,21 @@ pub fn is_check_due(state: &mut WorkerState) -> bool {
 pub async fn follow(worker: &Arc<SubscriptionWorker>, is_suspected: bool) {
     truncation::report_missed(worker);
     let found = find(worker, is_suspected).await;
-    worker.update(|state| {
-        let Some((start, _)) = found.filter(|(_, epoch)| *epoch == state.reading.epoch()) else { return };
-        let unfinished = state.delivery.report().unfinished;
-        state.handle(Event::Removed(start));
-        if state.delivery.report().unfinished < unfinished {
-            state.handle(Event::Evict);
-        }
-    });
+    worker.update(|state| found.map(|found| apply(state, found)));
+}
+
+/// Returns whether the result of [`find`] has ended any messages.
+pub fn apply(state: &mut WorkerState, (start, epoch): (LogStart, u64)) -> bool {
+    if epoch != state.reading.epoch() {
+        return false;
+    }
+    let unfinished = state.delivery.report().unfinished;
+    state.handle(Event::Removed(start));
+    let has_ended_some = state.delivery.report().unfinished < unfinished;
+    if has_ended_some {
+        state.handle(Event::Evict);
+    }
+    has_ended_some
 }
 
 /// Returns the start of the log if it is after the oldest pending message, and the epoch of reading for which that holds.

@@ -1,75 +1,129 @@
-//! Reports expired messages for the watchdog and for a seek, because a worker that is not reading would not notice them.
+//! Counts the messages that a worker has lost while it was not reading, for the watchdog, a status or a seek.
+//!
+//! A store error changes nothing here, and is reported by the worker's next read.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Event, How, LogStart, Loss, Position, UnreadLoss};
+use hqueue_delivery::{Event, How, LogStart, Loss, Phase, Position, UnreadLoss};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use super::log_start;
-use crate::partition::{MessageScanner, TopicFilter};
+use super::{log_start, truncation};
+use crate::partition::{MessageScanner, TopicFilter, number_after};
+use crate::subscription::worker::backlog::store_counts::first_stored_after;
+use crate::subscription::worker::progress;
 use crate::subscription::worker::read::selection;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
-/// The least time between two checkpoint writes, and log lines, for a subscriber that only loses messages.
-const STORE_INTERVAL: Duration = Duration::from_secs(60);
 /// Enough to load tens of thousands of expired lanes, and a small part of the time that a seek has.
 const LOAD_WAIT: Duration = Duration::from_secs(1);
 
-/// Ends the pending messages that the store no longer has, given the oldest one that it has after the checkpoint.
-pub async fn drop_missing(worker: &Arc<SubscriptionWorker>, oldest_stored: Option<MessageId>) {
-    if lacks_oldest(worker, oldest_stored) {
-        log_start::follow(worker, true).await;
+impl SubscriptionWorker {
+    /// Counts and stores its losses, for the watchdog. Returns the oldest message that the store has after the checkpoint.
+    pub async fn count_losses(self: &Arc<Self>) -> Result<Option<MessageId>, StoreError> {
+        if self.awaits_survey() {
+            return Ok(self.state.lock_if_awake().ok().and_then(|state| state.delivery.report().oldest));
+        }
+        let oldest_stored = first_stored_after(self, self.checkpoint().id).await?;
+        let oldest_held = self.state.lock_if_awake().ok().and_then(|state| state.delivery.report().oldest);
+        if oldest_held.is_some_and(|held| oldest_stored.is_none_or(|stored| stored > held)) {
+            log_start::follow(self, true).await;
+        }
+        count_unread(self).await;
+        Ok(oldest_stored)
+    }
+
+    /// A seek forgets the old position, and with it what has just expired there.
+    pub async fn count_losses_before_seek(self: &Arc<Self>) {
+        let report = self.report();
+        if matches!(report.phase, Phase::Stopped { .. }) {
+            count_behind_damaged_record(self).await;
+        } else if report.oldest.is_some() || report.token.is_some() {
+            log_start::follow(self, true).await;
+            // The seek goes on without the rest.
+            let _ = timeout(LOAD_WAIT, self.until(|state| !state.delivery.details().is_expiring())).await;
+        }
+        count_unread(self).await;
     }
 }
 
-pub fn lacks_oldest(worker: &SubscriptionWorker, oldest_stored: Option<MessageId>) -> bool {
-    worker.report().oldest.is_some_and(|oldest| oldest_stored.is_none_or(|stored| stored > oldest))
+/// Counts the losses in memory. They are stored with the worker's next change, at the latest in the watchdog's next visit, so that
+/// frequent scrapes cause no writes. `lacks_read`: the store may lack messages that the worker has read.
+///
+/// Returns whether any of those have ended.
+pub async fn notice_for_status(worker: &Arc<SubscriptionWorker>, lacks_read: bool) -> bool {
+    if worker.is_resting() {
+        return false;
+    }
+    let mut has_ended_read = false;
+    if lacks_read
+        && !truncation::is_missed(worker)
+        && let Some(found) = log_start::find(worker, true).await
+    {
+        has_ended_read = worker.update_unstored(|state| log_start::apply(state, found));
+    }
+    if let Some((read, first_stored)) = first_unread(worker).await
+        && let Some(loss) = numbered_loss(worker, read, first_stored)
+    {
+        worker.update_unstored(|state| {
+            // A read in progress counts them itself, and must not be dropped by each status.
+            if !state.reading.is_reading() {
+                state.handle(Event::Removed(LogStart::expired_unread(loss)));
+            }
+        });
+    }
+    has_ended_read
 }
 
-/// The unread messages that have expired, given the running number of the first stored message after `read`.
-pub fn unread(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) -> Option<UnreadLoss> {
+async fn count_unread(worker: &Arc<SubscriptionWorker>) {
+    let Some((read, first_stored)) = first_unread(worker).await else { return };
+    let loss = if read.number.is_some() {
+        numbered_loss(worker, read, first_stored)
+    } else {
+        // A filter leaves such a position in the middle of a backlog. The store can tell what has expired only until it deletes it,
+        // so the position gets its number now.
+        let expired = expired_after(worker, read.id).await.ok();
+        expired.map(|expired| loss(worker, read, first_stored.saturating_sub(expired), first_stored))
+    };
+    if let Some(loss) = loss {
+        worker.handle(Event::Removed(LogStart::expired_unread(loss)));
+    }
+    progress::store_deferred(worker);
+}
+
+/// The read position, and the running number of the first stored message after it. Returns `None` if nothing is unread.
+async fn first_unread(worker: &SubscriptionWorker) -> Option<(Position, u64)> {
+    let store = &*worker.context.store;
+    let last = store.committed(worker.partition()).ok()?.last;
+    if last <= Some(worker.checkpoint().id) || worker.awaits_survey() {
+        return None;
+    }
+    let report = worker.report();
+    let read = report.read_position;
+    if last <= Some(read.id) || !report.phase.reads() {
+        return None;
+    }
+    Some((read, number_after(store, worker.partition(), read.id).await.ok()??))
+}
+
+/// The unread messages that have expired, if the read position has a running number.
+fn numbered_loss(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) -> Option<UnreadLoss> {
     selection::renew(worker, read, first_stored);
     let first = read.number?.max(worker.context.store.truncated_below(worker.partition()));
     (first < first_stored).then(|| loss(worker, read, first, first_stored)).filter(|loss| loss.messages > 0)
 }
 
-/// Reports those messages.
-pub async fn count_unread(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) {
-    if read.number.is_none() {
-        // A filter leaves such a position in the middle of a backlog. The store can tell what has expired only until it deletes it,
-        // so the position gets its number now.
-        let Ok(expired) = expired_after(worker, read.id).await else { return };
-        let loss = loss(worker, read, first_stored.saturating_sub(expired), first_stored);
-        worker.handle(Event::Removed(LogStart::expired_unread(loss)));
-    } else if let unread @ Some(_) = unread(worker, read, first_stored) {
-        worker.update(|state| {
-            state.note_uncounted(|uncounted| uncounted.unread = unread);
-            if state.calls().is_empty() && state.expiry.stored.is_none_or(|at| at.elapsed() >= STORE_INTERVAL) {
-                state.expiry.stored = Some(Instant::now());
-                state.report_uncounted();
-            }
-        });
-    }
-}
-
-/// Reports the expired messages that have been read, which a seek would forget. `first_stored` is the running number of the first stored
-/// message after the checkpoint.
-pub async fn count_before_seek(worker: &Arc<SubscriptionWorker>, first_stored: u64) {
+/// Only the damaged record knew which of the expired messages were unfinished. The first one after the checkpoint was.
+async fn count_behind_damaged_record(worker: &Arc<SubscriptionWorker>) {
     let context = &worker.context;
     let checkpoint = worker.checkpoint().id;
-    if worker.lock().is_stopped() {
-        // Only the damaged record knew which of them were unfinished. The first one after the checkpoint was.
-        let has_removed = first_stored > context.store.truncated_below(worker.partition());
-        let at_least = u64::from(has_removed && context.retention.time_left(checkpoint).is_zero());
-        let expired = expired_after(worker, checkpoint).await.unwrap_or(0).max(at_least);
-        return worker.handle(Event::Bypassed(How::Gone(Loss::Expired), expired));
-    }
-    log_start::follow(worker, true).await;
-    // The seek goes on without the rest.
-    let _ = timeout(LOAD_WAIT, worker.until(|state| !state.delivery.details().is_expiring())).await;
+    let first_stored = number_after(&*context.store, worker.partition(), checkpoint).await.ok().flatten().unwrap_or(0);
+    let has_removed = first_stored > context.store.truncated_below(worker.partition());
+    let at_least = u64::from(has_removed && context.retention.time_left(checkpoint).is_zero());
+    let expired = expired_after(worker, checkpoint).await.unwrap_or(0).max(at_least);
+    worker.handle(Event::Bypassed(How::Gone(Loss::Expired), expired));
 }
 
 /// The loss of the messages from the running number `first` up to `first_stored`.

@@ -35,7 +35,6 @@ enum GiveUpCheck {
 pub struct Expiry {
     /// When the start of the log was last checked.
     checked: Instant,
-    stored: Option<Instant>,
     give_up: GiveUpCheck,
     /// The running number at which the partition was last reported to be truncated, or 0.
     truncated_at: u64,
@@ -43,7 +42,7 @@ pub struct Expiry {
 
 impl Expiry {
     pub const fn new(now: Instant) -> Self {
-        Self { checked: now, stored: None, give_up: GiveUpCheck::Unknown, truncated_at: 0 }
+        Self { checked: now, give_up: GiveUpCheck::Unknown, truncated_at: 0 }
     }
 
     pub fn can_rest(&self) -> bool {

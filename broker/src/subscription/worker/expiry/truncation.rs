@@ -5,13 +5,11 @@ use std::sync::Arc;
 use hqueue_delivery::{Event, LogStart, UnreadLoss};
 use hqueue_protocol::id::MessageId;
 
-use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 /// Call this after the store has been truncated.
 pub fn report(worker: &Arc<SubscriptionWorker>) {
     let context = &worker.context;
-    worker.update(WorkerState::report_uncounted);
     let read = worker.lock().delivery.report().read_position;
     let end = context.store.truncated_below(worker.partition());
     let numbers = read.number.map(|number| number..end).filter(|numbers| !numbers.is_empty());
@@ -36,7 +34,7 @@ pub fn report_missed(worker: &Arc<SubscriptionWorker>) {
 }
 
 /// Whether a truncation has deleted unfinished messages, and has not been reported.
-pub fn is_missed(worker: &SubscriptionWorker) -> bool {
+pub(super) fn is_missed(worker: &SubscriptionWorker) -> bool {
     let end = worker.context.store.truncated_below(worker.partition());
     if end == 0 {
         return false;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{MutexGuard, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{ProgressState, RecordFault, record_loss};
+use super::{ProgressState, RecordFault, record_loss, store_deferred};
 use crate::subscription::records::{RecordError, RecordHandle};
 use crate::subscription::report::Reporter;
 use crate::subscription::worker::read::filter_change;
@@ -46,7 +46,7 @@ pub struct Keeper<'a> {
 
 /// Starts or wakes the task if the state calls for it.
 pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: Instant) {
-    if state.progress.is_running && !state.progress.is_sleeping {
+    if state.progress.is_deferred || (state.progress.is_running && !state.progress.is_sleeping) {
         return;
     }
     match next_step(worker, state, now) {
@@ -141,9 +141,7 @@ pub async fn open(worker: &Arc<SubscriptionWorker>) {
 
 /// Writes whatever a restart would lose.
 pub async fn flush(worker: &Arc<SubscriptionWorker>) {
-    if worker.lock().uncounted() != (0, 0) {
-        worker.update(WorkerState::report_uncounted);
-    }
+    store_deferred(worker);
     let has_changes = || {
         let state = worker.lock();
         !state.checkpoint.is_detached() && state.delivery.needs(Need::Write)

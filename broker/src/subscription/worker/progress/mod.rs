@@ -17,6 +17,8 @@ mod pulls;
 pub mod record_loss;
 pub mod seek;
 
+use std::sync::Arc;
+
 use hqueue_delivery::Delivery;
 use hqueue_protocol::id::MessageId;
 use tokio::sync::{Mutex, Notify};
@@ -24,6 +26,7 @@ use tokio::time::Instant;
 
 use self::pulls::Pulls;
 use super::state::WorkerState;
+use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::checkpoint::Urgency;
 use crate::subscription::records::RecordHandle;
 
@@ -35,6 +38,8 @@ pub struct ProgressState {
     hold_revision: u64,
     /// The dead letters in a row have changed since the record was last written.
     has_new_streak: bool,
+    /// The latest change asks for no write, and is stored with the next one.
+    is_deferred: bool,
     /// The task in `keeper` is running.
     is_running: bool,
     is_sleeping: bool,
@@ -79,6 +84,7 @@ impl ProgressState {
             urgency: Urgency::Prompt,
             hold_revision: 0,
             has_new_streak: false,
+            is_deferred: false,
             is_running: false,
             is_sleeping: false,
             write_at: None,
@@ -90,7 +96,7 @@ impl ProgressState {
     }
 
     pub fn can_rest(&self, delivery: &Delivery) -> bool {
-        !self.is_running && self.pulls.is_none() && delivery.hold().revision() == self.hold_revision
+        !self.is_running && !self.is_deferred && self.pulls.is_none() && delivery.hold().revision() == self.hold_revision
     }
 
     /// Says how soon the checkpoint has to be written after the current change.
@@ -124,8 +130,23 @@ pub fn advance_checkpoint(state: &mut WorkerState) -> Option<Urgency> {
     if std::mem::replace(&mut state.progress.hold_revision, revision) != revision {
         state.checkpoint.touch();
     }
+    state.progress.is_deferred = false;
     let urgency = std::mem::replace(&mut state.progress.urgency, Urgency::Prompt);
     state.checkpoint.advance(report.checkpoint, report.stored_token, urgency)
+}
+
+/// The same for a change that is stored only with the next one.
+pub fn advance_unstored(state: &mut WorkerState) {
+    let report = state.delivery.report();
+    state.progress.is_deferred = true;
+    state.checkpoint.follow(report.checkpoint, report.stored_token, Urgency::Prompt);
+}
+
+/// Asks for the writes that such a change has put off.
+pub fn store_deferred(worker: &Arc<SubscriptionWorker>) {
+    if worker.state.lock_if_awake().is_ok_and(|state| state.progress.is_deferred) {
+        worker.update(|_| ());
+    }
 }
 
 /// Asks for a write of the checkpoint, because the partition's dead letters in a row have changed.

@@ -45,7 +45,6 @@ impl SubscriptionWorker {
                 return Err(Unreplayable::NotYet);
             } else {
                 give_up::note_replay(&self.context, state, to.id);
-                state.report_uncounted();
                 state.handle(Event::Replay(to));
             }
             Ok(())
@@ -65,7 +64,6 @@ pub fn move_to(worker: &SubscriptionWorker, state: &mut WorkerState, to: Checkpo
     if by == Mover::Seek {
         worker.context.lowers(worker.partition(), to.id);
     }
-    state.report_uncounted();
     let from = state.checkpoint.current().id;
     if from != to.id {
         worker.context.note(worker.partition(), What::Moved { by, from, to: to.id });

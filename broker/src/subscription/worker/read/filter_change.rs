@@ -49,7 +49,6 @@ pub fn apply_filter(workers: &[Arc<SubscriptionWorker>], before: TopicFilter, ne
 
 /// Applies a filter to the messages that are not finished. `may_be_gone`: some of them may no longer be stored.
 pub fn rescan(state: &mut WorkerState, filter: TopicFilter, may_be_gone: bool) {
-    state.report_uncounted();
     let may_exclude = may_be_gone || !filter.includes(&state.reading.filter);
     let event = Event::Rescan { filter: filter.fingerprint(), may_exclude };
     state.reading.filter = filter;

@@ -33,7 +33,7 @@ impl StoredSelection {
     }
 }
 
-/// `first_stored` is the running number of the first stored message after `read`.
+/// `first_stored` is the running number of the first stored message after `read`. The result is stored with the worker's next update.
 pub fn renew(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) {
     if worker.context.store.now().latest_ms.saturating_sub(read.id.timestamp) < BEHIND_MS {
         return;
@@ -51,11 +51,5 @@ pub fn renew(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64
     }
     *stored = Some(Arc::new(next));
     drop(stored);
-    let mut state = worker.lock();
-    if end < first_stored {
-        state.checkpoint.touch();
-    } else {
-        state.checkpoint.touch_lazily();
-    }
-    worker.queue_checkpoint(&mut state);
+    worker.update_unstored(|state| if end < first_stored { state.checkpoint.touch() } else { state.checkpoint.touch_lazily() });
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use hqueue_protocol::rpc;
 use tokio::time::sleep;
 
-use super::clients::producer::Producer;
-use super::cluster::{BROKERS, Broker, Cluster, SESSION_TIMEOUT, name};
-use super::history::SharedHistory;
-use super::seeds::{seeds, simulate};
-use super::world::host::millis;
+use crate::simulation::clients::producer::Producer;
+use crate::simulation::cluster::{BROKERS, Broker, Cluster, SESSION_TIMEOUT, name};
+use crate::simulation::history::SharedHistory;
+use crate::simulation::seeds::{seeds, simulate};
+use crate::simulation::world::host::millis;
 
 const PARTITIONS: u8 = 3;
 const MESSAGES: u8 = 12;
