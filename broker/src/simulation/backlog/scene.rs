@@ -167,6 +167,7 @@ impl Scene {
     }
 
     fn start_workers(&mut self) {
+        self.truth.lock().workers_started = Some(Instant::now());
         for _ in 0..2 {
             let worker = worker(&self.truth);
             let host = Host::new(10 + u8::try_from(self.clients.len()).unwrap());
@@ -190,7 +191,7 @@ fn worker(truth: &Arc<Mutex<Truth>>) -> Arc<Worker> {
         let has_failed = label.number % 10 == 0 || (label.number % 10 == 5 && push.attempt == Some(1));
         let is_last = !has_failed || push.last_attempt == Some(true);
         let now = Instant::now();
-        truth.lock().jobs[label.number as usize].runs.push(Run { time: now..now + time, has_failed, is_last });
+        truth.lock().add_run(label.number as usize, Run { time: now..now + time, has_failed, is_last });
         (time, has_failed.then_some(TPushFailure::FAILED))
     });
     let backoff_ms = i64::try_from(BACKOFF.as_millis()).unwrap();

@@ -54,6 +54,8 @@ pub(super) struct Truth {
     pub(super) seek: Option<Instant>,
     /// The same for the latest change of owners.
     pub(super) takeover: Option<Instant>,
+    /// When workers last started after a time without any. A broker may not have counted by task until then.
+    pub(super) workers_started: Option<Instant>,
     pub(super) checks: Checks,
 }
 
@@ -86,6 +88,12 @@ impl Job {
 }
 
 impl Truth {
+    pub(super) fn add_run(&mut self, job: usize, run: Run) {
+        // A push from before a seek can go on until it is cancelled.
+        self.jobs[job].is_in_doubt |= self.seek.is_some_and(|at| run.time.start < at + DELAY);
+        self.jobs[job].runs.push(run);
+    }
+
     /// Checks an answer that has just arrived.
     pub(super) fn check(&mut self, asked: Instant, status: &TSubscriptionStatus) {
         let during = asked..Instant::now();
@@ -105,7 +113,10 @@ impl Truth {
         self.check_age(&during, status);
         let has_expired =
             |job: &Job| (job.put.start + TTL..job.put.end + TTL + RECOUNT).contains(&during.end) && !job.has_ended();
-        if !(is_recent(self.takeover, RECOVERY + RECOUNT) || is_recent(self.seek, RECOUNT) || self.jobs.iter().any(has_expired)) {
+        if !(is_recent(self.takeover, RECOVERY + RECOUNT)
+            || is_recent(self.seek.max(self.workers_started), RECOUNT)
+            || self.jobs.iter().any(has_expired))
+        {
             self.check_tasks(&during, status);
         }
     }
