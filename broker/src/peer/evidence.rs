@@ -36,6 +36,16 @@ impl Owners for OtherOwners {
         others().unwrap_or_default()
     }
 
+    fn partitions_elsewhere(&self, queue: &str, subscriber: &str) -> u32 {
+        let count = || {
+            let queue = self.registry.upgrade()?.get_opening(queue.as_bytes())?;
+            let subscription = queue.subscription(subscriber).ok()?;
+            let read: u32 = (0..queue.partitions()).map(|partition| u32::from(subscription.reads_any(&[partition]))).sum();
+            Some(read.saturating_sub(subscription.settled_partitions()))
+        };
+        count().unwrap_or(0)
+    }
+
     fn ask<'a>(&'a self, broker: &'a str, queue: &'a str, subscriber: &'a str) -> BoxFuture<'a, Option<Evidence>> {
         Box::pin(async move {
             let router = self.router.upgrade()?;

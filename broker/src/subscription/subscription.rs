@@ -227,7 +227,17 @@ impl Subscription {
     /// What other brokers need to judge their failures.
     #[must_use]
     pub fn evidence(&self) -> Evidence {
-        self.group().evidence()
+        // In this order, the counts have the dead letters of every settled partition.
+        let settled_partitions = Some(self.settled_partitions());
+        let mut evidence = self.group().evidence();
+        evidence.settled_partitions = settled_partitions;
+        evidence
+    }
+
+    /// How many partitions this broker serves, and has learned about from their former owners' workers.
+    #[must_use]
+    pub fn settled_partitions(&self) -> u32 {
+        self.workers().iter().map(|worker| u32::from(!worker.awaits_results())).sum()
     }
 
     /// Ends all waits, and retries blocked and failing messages from their first attempt. `time` is the record's `last_resume`.

@@ -31,6 +31,9 @@ pub trait Owners: Debug + Send + Sync {
     /// The names of those that are assigned a partition of this queue.
     fn of(&self, queue: &str) -> BTreeSet<Arc<str>>;
 
+    /// How many of the subscriber's partitions have no complete counts on this broker.
+    fn partitions_elsewhere(&self, queue: &str, subscriber: &str) -> u32;
+
     /// Returns `None` if the broker is down or too old to answer.
     fn ask<'a>(&'a self, broker: &'a str, queue: &'a str, subscriber: &'a str) -> BoxFuture<'a, Option<Evidence>>;
 }
@@ -131,6 +134,9 @@ impl Inquiry {
             }
             answers.push((broker, answer.ok().flatten()));
         }
-        self.group.learn(&answers, asked);
+        let settled =
+            answers.iter().filter_map(|(_, answer)| answer.as_ref()).map(|answer| answer.settled_partitions.unwrap_or(u32::MAX));
+        let is_complete = settled.fold(0, u32::saturating_add) >= self.owners.partitions_elsewhere(queue, name);
+        self.group.learn(&answers, is_complete, asked);
     }
 }

@@ -5,6 +5,9 @@
 //!
 //! Each broker counts for its own partitions. Before it charges another message, it announces a claim and then asks the other brokers
 //! for their counts, which include their claims. If two brokers want the last place, at least one of them sees the other.
+//!
+//! A broker that crashes takes its count with it. The next owner rebuilds that from the checkpoint and the workers' reports, and until
+//! then only the first place of a streak is given out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -33,6 +36,9 @@ pub struct Evidence {
     charged: u32,
     dead: u32,
     claims: u32,
+    /// For how many partitions these counts are complete. Brokers up to 0.1.5 do not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settled_partitions: Option<u32>,
     /// Sorted by task. Brokers up to 0.1.4 neither send nor read this.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) tasks: Vec<TaskEvidence>,
@@ -80,6 +86,8 @@ pub struct FailureStreak {
     claims: u32,
     others: BTreeMap<Arc<str>, Counts>,
     peak: Option<Peak>,
+    /// Since when the count of some partition has been missing.
+    incomplete_since: Option<Instant>,
 }
 
 impl FailureStreak {
@@ -106,13 +114,29 @@ impl FailureStreak {
 
     /// Whether another message can be charged.
     pub fn has_room(&self, now: Instant) -> bool {
-        let taken = total(self.others.values().flat_map(|other| [other.charged, other.claims]).chain([self.charged_here()]));
-        taken.saturating_add(self.unreported(now)) < self.limit
+        self.taken(now) < self.limit
+    }
+
+    /// A lone failure gets its place at any time, so that a deployment does not change the attempts of an ordinary day.
+    fn has_free_place(&self, now: Instant) -> bool {
+        let is_incomplete =
+            self.incomplete_since.is_some_and(|since| since.max(self.last_success.unwrap_or(since)) + HANDOVER_TIME > now);
+        if is_incomplete { self.taken(now) == 0 && self.has_room(now) } else { self.has_room(now) }
+    }
+
+    fn taken(&self, now: Instant) -> u32 {
+        let others = self.others.values().flat_map(|other| [other.charged, other.claims]);
+        total(others.chain([self.charged_here(), self.unreported(now)]))
+    }
+
+    /// Notes whether the latest answers have covered every partition.
+    pub fn set_complete(&mut self, is_complete: bool, now: Instant) {
+        self.incomplete_since = if is_complete { None } else { self.incomplete_since.or(Some(now)) };
     }
 
     /// Whether [`charge`](Self::charge) would succeed.
     pub(super) fn admits(&self, place: Place, now: Instant) -> bool {
-        (self.charged.contains(&place) || self.has_room(now)) && !self.is_failing()
+        (self.charged.contains(&place) || self.has_free_place(now)) && !self.is_failing()
     }
 
     /// Whether this broker has neither a place nor a claim.
@@ -122,7 +146,7 @@ impl FailureStreak {
 
     /// Returns false if the limit does not allow this message to be charged.
     pub(super) fn charge(&mut self, place: Place, now: Instant) -> bool {
-        if self.has_room(now) && self.charged.insert(place) {
+        if self.has_free_place(now) && self.charged.insert(place) {
             self.note_charge(now);
         }
         self.charged.contains(&place) && !self.is_failing()
@@ -210,6 +234,7 @@ impl FailureStreak {
             charged: self.charged_here(),
             dead: total(self.dead.values().copied()),
             claims: self.claims,
+            settled_partitions: None,
             tasks: Vec::new(),
         }
     }

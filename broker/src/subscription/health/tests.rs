@@ -203,3 +203,13 @@ fn brokers_with_different_clocks_share_the_limit() {
     ask(&mut b, &mut a);
     assert_eq!(b.streak.dead(), 0);
 }
+
+#[test]
+fn only_one_place_is_given_out_while_a_partition_has_no_count() {
+    let Fixture { mut streak, now, .. } = Fixture::new();
+    streak.set_complete(false, now);
+    assert_eq!([1, 2].map(|n| streak.charge(place(n), now)), [true, false]);
+    assert!(streak.admits(place(2), now + Duration::from_secs(60)), "its broker may be down for long");
+    streak.set_complete(true, now);
+    assert!(streak.charge(place(2), now));
+}

@@ -154,7 +154,7 @@ impl EndpointGroup {
                 subscriber = self.reporter.name,
                 task = &*name,
                 event = "task_outage",
-                "a task has so many dead letters in a row that its other jobs wait until one succeeds, unless they hold up their keys"
+                "a task has so many dead letters in a row that its other jobs wait until one succeeds, unless they hold up another task"
             );
         }
     }
@@ -209,8 +209,8 @@ impl EndpointGroup {
         evidence
     }
 
-    /// Applies what the other brokers have answered to a question that was sent at `asked`.
-    pub fn learn(&self, answers: &[(Arc<str>, Option<Evidence>)], asked: Instant) {
+    /// Applies what the other brokers have answered to a question that was sent at `asked`. `is_complete`: they cover all partitions.
+    pub fn learn(&self, answers: &[(Arc<str>, Option<Evidence>)], is_complete: bool, asked: Instant) {
         let mut inner = self.inner.lock();
         for endpoint in inner.routes.endpoints() {
             let ages = answers.iter().filter_map(|(_, answer)| answer.as_ref()?.accepted.get(&endpoint.spec.address));
@@ -219,6 +219,8 @@ impl EndpointGroup {
             }
         }
         let during = asked..Instant::now();
+        inner.tasks.update_streaks(|streak| streak.set_complete(is_complete, asked));
+        inner.streak.set_complete(is_complete, asked);
         inner.tasks.learn(answers, &during);
         inner.streak.learn(answers, during);
         if inner.streak.last_success() > inner.waiting_since {
