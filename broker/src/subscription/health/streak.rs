@@ -86,8 +86,8 @@ pub struct FailureStreak {
     claims: u32,
     others: BTreeMap<Arc<str>, Counts>,
     peak: Option<Peak>,
-    /// Since when the count of some partition has been missing.
-    incomplete_since: Option<Instant>,
+    /// When the answers have first and last lacked the count of some partition.
+    incomplete: Option<Range<Instant>>,
 }
 
 impl FailureStreak {
@@ -118,9 +118,8 @@ impl FailureStreak {
     }
 
     /// A lone failure gets its place at any time, so that a deployment does not change the attempts of an ordinary day.
-    fn has_free_place(&self, now: Instant) -> bool {
-        let is_incomplete =
-            self.incomplete_since.is_some_and(|since| since.max(self.last_success.unwrap_or(since)) + HANDOVER_TIME > now);
+    pub fn has_free_place(&self, now: Instant) -> bool {
+        let is_incomplete = self.incomplete.as_ref().is_some_and(|during| now < during.start + HANDOVER_TIME);
         if is_incomplete { self.taken(now) == 0 && self.has_room(now) } else { self.has_room(now) }
     }
 
@@ -131,7 +130,9 @@ impl FailureStreak {
 
     /// Notes whether the latest answers have covered every partition.
     pub fn set_complete(&mut self, is_complete: bool, now: Instant) {
-        self.incomplete_since = if is_complete { None } else { self.incomplete_since.or(Some(now)) };
+        // Nobody asks while every call succeeds, so a gap after a long silence is a new one.
+        let since = self.incomplete.take().filter(|during| now < during.end + HANDOVER_TIME).map_or(now, |during| during.start);
+        self.incomplete = (!is_complete).then_some(since..now);
     }
 
     /// Whether [`charge`](Self::charge) would succeed.
@@ -159,7 +160,8 @@ impl FailureStreak {
         }
     }
 
-    /// Counts a dead letter that a former owner has charged, and whose place was lost in its crash.
+    /// Counts a dead letter that a former owner has charged. If that owner had just stored its count, the letter counts twice, which
+    /// only makes the outage's protection begin earlier.
     pub fn add_dead_letter(&mut self, partition: i16, now: Instant) {
         *self.dead.entry(partition).or_default() += 1;
         self.changed.insert(partition);

@@ -209,7 +209,18 @@ fn only_one_place_is_given_out_while_a_partition_has_no_count() {
     let Fixture { mut streak, now, .. } = Fixture::new();
     streak.set_complete(false, now);
     assert_eq!([1, 2].map(|n| streak.charge(place(n), now)), [true, false]);
-    assert!(streak.admits(place(2), now + Duration::from_secs(60)), "its broker may be down for long");
     streak.set_complete(true, now);
     assert!(streak.charge(place(2), now));
+}
+
+#[test]
+fn a_broker_that_stays_down_limits_the_places_for_only_a_minute() {
+    let Fixture { mut streak, now, .. } = Fixture::new();
+    let second_places = [0, 30, 60, 90, 1000].map(|seconds| {
+        let now = now + Duration::from_secs(seconds);
+        streak.on_success(now);
+        streak.set_complete(false, now);
+        streak.charge(place(1), now) && streak.charge(place(2), now)
+    });
+    assert_eq!(second_places, [false, false, true, true, false]);
 }

@@ -165,7 +165,7 @@ impl EndpointGroup {
         let mut inner = self.inner.lock();
         inner.counted.insert(source.partition(), Arc::downgrade(source));
         let own = task.and_then(|task| inner.tasks.get(task)).map(|health| &health.streak);
-        let full = own.into_iter().chain([&inner.streak]).filter(|streak| !streak.has_room(now));
+        let full = own.into_iter().chain([&inner.streak]).filter(|streak| !streak.has_free_place(now));
         let charged = full.flat_map(FailureStreak::charged).collect();
         self.prune(inner, charged, failure);
     }
