@@ -1,8 +1,8 @@
 //! The `SubscriptionWorker`, which delivers one partition to one subscriber.
 //!
-//! The state machine `Delivery` decides what to send, retry or give up. The worker connects it to the store, the endpoints and time. All
-//! its state is behind one lock, which is never held across I/O. Every change goes through `SubscriptionWorker::update`, which then starts
-//! whatever the new state calls for, so no wakeup can be lost. A worker that has nothing to do has no task.
+//! The state machine `Delivery` decides what to send, retry or give up. The worker connects it to the store, the endpoints and time.
+//! The lock of its state is never held across I/O. A change that can create work has to end in `SubscriptionWorker::update`, which starts
+//! whatever the new state calls for, so no wakeup is lost. A worker that has nothing to do has no task.
 //!
 //! For example, a put wakes the worker, and `schedule` adds it to an endpoint's ready queue. A sender with a free slot takes its `turn`,
 //! which reads the message and starts a call. The reply comes back through `source`. `account` counts the message and notes it in the
@@ -11,15 +11,16 @@
 //! | Folder | Subject |
 //! |---|---|
 //! | `read` | Reading messages from the store, and changing the filter |
-//! | `progress` | The checkpoint and the record of waiting messages; seeks and pull consumers |
+//! | `progress` | Storing the checkpoint and the *record*, which lists the waiting messages after it; seeks and pull consumers |
 //! | `takeover` | Jobs and results from the partition's former owner |
 //! | `dead_letters` | Storing and removing dead letters |
 //! | `expiry` | Messages that are too old or have been deleted |
 //! | `commands` | Skipping, resuming, redriving and listing messages |
 //! | `backlog` | The lag, and its ready, running and waiting parts |
 //!
-//! Each folder's `mod.rs` has its part of the `state`, whose fields are private to that folder. `cell` frees the state of an idle worker,
-//! `context` is what the workers of a subscription share, and `summary` describes a worker for `status` and `explain`.
+//! Each folder's `mod.rs` has its part of the `state`, whose fields are private to that folder. Others call its methods.
+//! `cell` frees the state of an idle worker, `context` is what the workers of a subscription share, and `summary` describes a worker for
+//! `status` and `explain`.
 
 mod account;
 mod backlog;

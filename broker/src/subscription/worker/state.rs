@@ -1,4 +1,4 @@
-//! The mutable part of a worker. Each folder owns one field of it, and only `delivery` and `checkpoint` are shared.
+//! The mutable part of a worker. Each folder owns one field of it, and all of them use `delivery` and `checkpoint`.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

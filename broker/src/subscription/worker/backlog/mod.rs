@@ -2,13 +2,14 @@
 //!
 //! The worker knows the messages that it has read, and only the store knows the later ones. So a measurement takes one `snapshot` of the
 //! worker under its lock, and asks the store about what follows the snapshot's read position (`store_counts`). The pure function in `lag`
-//! adds the two. Delivery can go on meanwhile, because each message is on one side of that position. A measurement writes nothing, and
-//! does not wake a resting worker.
+//! adds the two. Delivery can go on meanwhile, because each message is on one side of that position. A measurement may let the worker
+//! count expired messages, and then starts over once. It must not cause a write, or wake a resting worker.
 //!
 //! For example, the worker has read ten jobs, of which six have finished, one is running and three wait for retries. The store has five
 //! more. The lag is nine: five ready, one running and three waiting.
 //!
-//! Neither side knows every job's task. `task_counts` keeps a total for each, and `task_load` counts it and divides it like the lag.
+//! `workload` defines the three parts. Neither the worker nor the store knows each job's task, so `task_load` reads a backlog once to
+//! count it by task, and `task_counts` keeps those totals up to date.
 
 pub mod lag;
 mod snapshot;

@@ -1,7 +1,7 @@
 //! Carries out an operator's commands about the messages of one partition, such as `skip`, `resume`, `jobs` and a redrive.
 //!
-//! A command's message can be in memory, only in the record, or still unread. So a command first brings it into memory, and then gives
-//! `Delivery` an event. Delivery continues meanwhile, memory stays bounded, and every wait ends before a client's timeout of 30 s.
+//! A command's message can be in memory, only in the record, or still unread. It has to be brought into memory before
+//! `Delivery` can act on it. Delivery continues meanwhile, memory stays bounded, and every wait ends before a client's timeout of 30 s.
 //! A command cancels a running handler only after a restart can no longer run that job again.
 //!
 //! For example, `skip --task mail` arrives in `by_task`. It counts the matching jobs with an `inventory`, and stores the selection in the

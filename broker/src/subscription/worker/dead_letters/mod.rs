@@ -7,8 +7,9 @@
 //! trace, and finishes it with `Event::DeadLettered`. If that write takes long, the later jobs of its key go ahead. When an operator
 //! redrives the job and it succeeds, `removal` deletes the letter, even if the command has ended.
 //!
-//! `gate` lets the partitions of a subscriber share their writes, and `replayed` lists the successes after a seek. Whether a failure is the
-//! last is not decided here, but in `fail/judge.rs` of `hqueue_delivery`. The queue itself is in `broker/src/dead_letters/`.
+//! `gate` lets the letters of several partitions share a sync. A message can also succeed after a seek back, so `replayed` lists those
+//! messages for `removal`. Three related things are elsewhere: whether a failure is the last (`fail/judge.rs` in `hqueue_delivery`), a
+//! letter's headers (`broker/src/catalog/letter_format.rs`), and the dead-letter queue itself (`broker/src/dead_letters/`).
 
 pub mod gate;
 pub mod removal;

@@ -8,8 +8,8 @@
 //! `buffer`, and passes the messages on as `Event::Read`. If an operator has moved the subscriber in the meantime, the epoch has changed,
 //! so the result is dropped and the next turn reads from the new position.
 //!
-//! `ahead` reads while no sender is free, and `filter_change` applies a new filter. `selection` stores which of the next messages a
-//! filter wants, so that only those count as losses if they expire.
+//! After a store error, `reader` backs off. `ahead` reads while no sender is free, and `filter_change` applies a new filter. If a
+//! subscriber with a filter falls behind, `selection` notes which unread messages are its own, so that it counts only those if they expire.
 
 pub mod ahead;
 mod buffer;

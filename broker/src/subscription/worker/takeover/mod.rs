@@ -2,11 +2,12 @@
 //!
 //! The stored progress is about a second old, and consumers keep working while a broker crashes or hands a partition over. Without this
 //! folder, the next owner would run those jobs again, possibly beside their first runs. It therefore *holds* the partition until it has
-//! learned what has happened. A result counts only if it names its message and fits the push. In any doubt, the job is repeated.
+//! learned what has happened. Each job is sent with the partition's *epoch*, a random value in the checkpoint. A reported result counts
+//! only if it names its message and has that epoch. In any doubt, the job is repeated.
 //!
 //! For example, a broker crashes while a consumer runs job 7, just after job 6 has succeeded. The consumer reports both to the next owner.
-//! After a grace period, `recovery` applies the success of job 6 through `claims`, and `adoption` turns job 7 into a call in flight.
-//! `recovery` then stores a new epoch, which makes the old reports void, and delivery continues with job 8.
+//! After a grace period, `recovery` passes both to `claims`, which accepts or refuses each report. Job 6 is finished, and `adoption` turns
+//! job 7 into a call in flight. `recovery` then stores a new epoch, which makes the old reports void, and delivery goes on.
 //!
 //! A webhook or a Thrift server cannot report. In a planned handover, `former_calls` lets such calls end on the former owner, which
 //! passes `call_results` on. `suspension` is for a broker that gets its own partition back. The rules are in `takeover/` of `hqueue_delivery`.
