@@ -45,6 +45,10 @@ impl Retention for Weak<Queue> {
     fn ttl_ms(&self) -> i64 {
         self.upgrade().map_or(i64::MAX, |queue| queue.record().0.ttl_seconds.saturating_mul(1000))
     }
+
+    fn has_size_limit(&self) -> bool {
+        self.upgrade().is_some_and(|queue| queue.record().0.retention.max_bytes.is_some())
+    }
 }
 
 fn parts_of(queue: &Arc<Queue>) -> QueueParts {

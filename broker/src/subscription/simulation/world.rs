@@ -310,6 +310,10 @@ impl Incarnation {
 }
 
 impl Retention for Incarnation {
+    fn has_size_limit(&self) -> bool {
+        false
+    }
+
     fn ttl_ms(&self) -> i64 {
         self.world.ttl_ms.load(Ordering::Relaxed)
     }

@@ -28,6 +28,9 @@ pub trait Retention: Debug + Send + Sync {
     fn time_left(&self, id: MessageId) -> Duration;
 
     fn ttl_ms(&self) -> i64;
+
+    /// Whether messages can also be dropped before their time.
+    fn has_size_limit(&self) -> bool;
 }
 
 #[derive(Debug)]
@@ -95,6 +98,11 @@ impl WorkerContext {
     /// Tells retention that the messages after `id` are about to be needed again.
     pub(super) fn lowers(&self, partition: i16, id: MessageId) {
         self.unread.lowers(partition, &self.reporter.name, id.successor());
+    }
+
+    /// Whether it is worth asking the store if it has lost the messages from this id on.
+    pub(super) fn may_have_lost(&self, partition: i16, id: MessageId) -> bool {
+        self.retention.time_left(id).is_zero() || self.retention.has_size_limit() || self.store.truncated_below(partition) > 0
     }
 
     pub(super) fn group(&self) -> &EndpointGroup {

@@ -50,7 +50,8 @@ impl SubscriptionWorker {
             prepare_workload(self, deadline).await;
         }
         let mut snapshot = Snapshot::take(self, detail);
-        if self.awaits_survey() {
+        // A survey is finding the same messages. Only a count by topics does not have to read them.
+        if self.awaits_survey() && (detail != LagDetail::Count || !self.filter().conditions().is_empty()) {
             return Ok(calculate(snapshot, StoreCounts::default()));
         }
         let mut counts = Box::pin(StoreCounts::read(self, &snapshot, detail, max_inspected)).await?;

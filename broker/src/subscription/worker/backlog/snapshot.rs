@@ -23,7 +23,9 @@ pub(super) struct Snapshot {
     pub(super) may_hold_too_many: bool,
     /// The oldest unfinished message, or an id just before it.
     pub(super) oldest: Option<MessageId>,
-    /// The same without the jobs in their first attempt. A worker may take hours for a job without being behind.
+    /// Some unfinished messages are only in the record, so `oldest` may be no message's id.
+    pub(super) is_partly_stored: bool,
+    /// The oldest one without the jobs in their first attempt. A worker may take hours for a job without being behind.
     pub(super) oldest_not_running: Option<MessageId>,
     /// Only for [`LagDetail::Workload`], since it visits every lane in memory.
     pub(super) load: Option<Load>,
@@ -50,6 +52,7 @@ impl Snapshot {
             finished_unread: 0,
             may_hold_too_many: false,
             oldest: None,
+            is_partly_stored: false,
             oldest_not_running: None,
             load,
         }
@@ -78,6 +81,7 @@ impl Snapshot {
             finished_unread: report.finished_unread,
             may_hold_too_many: report.spans_filters || !report.phase.reads() || state.reading.filter().hides_messages(),
             oldest: report.oldest,
+            is_partly_stored: state.depends_on_table(),
             oldest_not_running: if skips_running { details.oldest_not_running() } else { report.oldest },
             load,
         }

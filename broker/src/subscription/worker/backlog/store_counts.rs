@@ -34,7 +34,7 @@ pub(super) struct StoreCounts {
     /// The unread messages of paused topics, and the first of the others.
     pub(super) paused: u64,
     pub(super) first_unpaused: Option<MessageId>,
-    /// The first stored message after the checkpoint, if the worker has unfinished ones.
+    /// The first stored message after the checkpoint, if the worker's oldest one is in doubt.
     pub(super) first_stored: Option<MessageId>,
     /// The stored messages between the checkpoint and the read position. They are counted only if the worker may hold more.
     pub(super) read: Option<u64>,
@@ -55,7 +55,9 @@ impl StoreCounts {
         let is_exact = unread.count.exact || unread.count.messages == 0;
         let mut counts = Self { unread: unread.count.messages, is_exact, first_unread: unread.oldest, ..Self::default() };
         let mut has_lost_oldest = false;
-        if detail != LagDetail::Count && snapshot.oldest.is_some() {
+        let is_doubtful =
+            |id| snapshot.is_partly_stored || snapshot.may_hold_too_many || worker.context.may_have_lost(worker.partition(), id);
+        if detail != LagDetail::Count && snapshot.oldest.is_some_and(is_doubtful) {
             counts.first_stored = first_stored_after(worker, snapshot.checkpoint).await?;
             has_lost_oldest = counts.first_stored.is_none_or(|first| Some(first) > snapshot.oldest);
         }
@@ -95,7 +97,7 @@ pub async fn first_stored_after(worker: &SubscriptionWorker, id: MessageId) -> R
     if store.committed(partition)?.last < Some(from) {
         return Ok(None);
     } else if !filter.conditions().is_empty() {
-        return Ok(tally(worker, &mut Tally::starting_at(from), number_after(&**store, partition, id).await?, 0).await?.oldest);
+        return Ok(tally(worker, from, 0).await?.0.oldest);
     } else if let Some(backlog) = store.backlog(partition, from, filter.store_topics()).await? {
         return Ok(backlog.oldest);
     }
@@ -111,39 +113,34 @@ async fn stored_from(worker: &SubscriptionWorker, from: MessageId, max_inspected
     if store.committed(partition)?.last < Some(from) {
         return Ok(Backlog::new(Count { messages: 0, exact: true }, None));
     } else if !filter.conditions().is_empty() {
-        return continue_tally(worker, from, max_inspected).await;
+        let (backlog, tally) = tally(worker, from, max_inspected).await?;
+        let kept = tally.filter(|_| !worker.is_resting()).map(Box::new);
+        *worker.tally.0.lock() = kept;
+        return Ok(backlog);
     } else if let Some(backlog) = store.backlog(partition, from, filter.store_topics()).await? {
         return Ok(backlog);
     }
     Ok(Backlog::new(store.count_from(partition, from, filter.store_topics(), max_inspected).await?, None))
 }
 
-/// Counts the backlog of a filter that the store cannot count. While the read position rests, each call continues the previous one.
-async fn continue_tally(worker: &SubscriptionWorker, from: MessageId, max_inspected: u64) -> Result<Backlog, StoreError> {
-    let filter = worker.filter();
-    // This changes when messages are removed.
-    let first_number = number_after(&*worker.context.store, worker.partition(), from.predecessor()).await.ok().flatten();
-    let key = first_number.filter(|_| !filter.hides_messages()).map(|number| (from, number, filter.fingerprint()));
-    let earlier = worker.tally.0.lock().as_deref().copied().filter(|(earlier, _)| Some(*earlier) == key);
-    let mut continued = earlier.map_or(Tally::starting_at(from), |(_, tally)| tally);
-    let backlog = tally(worker, &mut continued, first_number, max_inspected).await?;
-    let kept = key.filter(|_| !worker.is_resting()).map(|key| Box::new((key, continued)));
-    *worker.tally.0.lock() = kept;
-    Ok(backlog)
-}
-
-/// `first_number` is the running number of the first stored message that the tally covers.
+/// Counts the backlog of a filter that the store cannot count. It continues the worker's last tally, if that has the same start.
 async fn tally(
     worker: &SubscriptionWorker,
-    tally: &mut Tally,
-    first_number: Option<u64>,
+    from: MessageId,
     max_inspected: u64,
-) -> Result<Backlog, StoreError> {
+) -> Result<(Backlog, Option<KeyedTally>), StoreError> {
+    let store = &*worker.context.store;
     let filter = worker.filter();
+    // This changes when messages are removed.
+    let first_number = number_after(store, worker.partition(), from.predecessor()).await.ok().flatten();
+    let key = first_number.filter(|_| !filter.hides_messages()).map(|number| (from, number, filter.fingerprint()));
+    let earlier = worker.tally.0.lock().as_deref().copied().filter(|(earlier, _)| Some(*earlier) == key);
+    let mut tally = earlier.map_or(Tally::starting_at(from), |(_, tally)| tally);
     // A map knows nothing of removed dead letters.
     let shortcut =
         (!filter.hides_messages()).then(|| Shortcut { guide: worker.guide(), first_stored: first_number.unwrap_or(0) });
-    tally.extend(&*worker.context.store, worker.partition(), &filter, shortcut.as_ref(), MessageId::MAX, max_inspected).await
+    let backlog = tally.extend(store, worker.partition(), &filter, shortcut.as_ref(), MessageId::MAX, max_inspected).await?;
+    Ok((backlog, key.map(|key| (key, tally))))
 }
 
 /// The messages of paused topics from this id on, or 0 if the store cannot count them exactly.

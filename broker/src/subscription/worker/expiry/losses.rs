@@ -15,6 +15,7 @@ use crate::partition::{MessageScanner, TopicFilter, number_after};
 use crate::subscription::worker::backlog::store_counts::first_stored_after;
 use crate::subscription::worker::progress;
 use crate::subscription::worker::read::selection;
+use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 /// Enough to load tens of thousands of expired lanes, and a small part of the time that a seek has.
@@ -23,15 +24,23 @@ const LOAD_WAIT: Duration = Duration::from_secs(1);
 impl SubscriptionWorker {
     /// Counts and stores its losses, for the watchdog. Returns the oldest message that the store has after the checkpoint.
     pub async fn count_losses(self: &Arc<Self>) -> Result<Option<MessageId>, StoreError> {
-        if self.awaits_survey() {
-            return Ok(self.state.lock_if_awake().ok().and_then(|state| state.delivery.report().oldest));
+        let mut oldest_held = None;
+        let mut is_stuck = false;
+        if let Ok(mut state) = self.state.lock_if_awake() {
+            let report = state.delivery.report();
+            oldest_held = report.oldest;
+            is_stuck = state.expiry.visited_at.replace(report.read_position.id) == Some(report.read_position.id);
         }
-        let oldest_stored = first_stored_after(self, self.checkpoint().id).await?;
-        let oldest_held = self.state.lock_if_awake().ok().and_then(|state| state.delivery.report().oldest);
+        let checkpoint = self.checkpoint().id;
+        let is_caught_up = self.context.store.committed(self.partition())?.last <= Some(checkpoint);
+        if (is_caught_up && oldest_held.is_none()) || self.awaits_survey() {
+            return Ok(oldest_held);
+        }
+        let oldest_stored = Box::pin(first_stored_after(self, checkpoint)).await?;
         if oldest_held.is_some_and(|held| oldest_stored.is_none_or(|stored| stored > held)) {
             log_start::follow(self, true).await;
         }
-        count_unread(self).await;
+        Box::pin(count_unread(self, if is_stuck { ReadAhead::Drop } else { ReadAhead::Keep })).await;
         Ok(oldest_stored)
     }
 
@@ -45,7 +54,7 @@ impl SubscriptionWorker {
             // The seek goes on without the rest.
             let _ = timeout(LOAD_WAIT, self.until(|state| !state.delivery.details().is_expiring())).await;
         }
-        count_unread(self).await;
+        count_unread(self, ReadAhead::Drop).await;
     }
 }
 
@@ -64,20 +73,33 @@ pub async fn notice_for_status(worker: &Arc<SubscriptionWorker>, lacks_read: boo
     {
         has_ended_read = worker.update_unstored(|state| log_start::apply(state, found));
     }
-    if let Some((read, first_stored)) = first_unread(worker).await
+    let read_to = worker.report().read_position.id;
+    // A filter's selection has to be renewed before its messages expire.
+    let is_worth_asking = worker.filter().is_selective() || worker.context.may_have_lost(worker.partition(), read_to);
+    if is_worth_asking
+        && let Some((read, first_stored)) = first_unread(worker).await
         && let Some(loss) = numbered_loss(worker, read, first_stored)
     {
-        worker.update_unstored(|state| {
-            // A read in progress counts them itself, and must not be dropped by each status.
-            if !state.reading.is_reading() {
-                state.handle(Event::Removed(LogStart::expired_unread(loss)));
-            }
-        });
+        worker.update_unstored(|state| end_unread(state, loss, ReadAhead::Keep));
     }
     has_ended_read
 }
 
-async fn count_unread(worker: &Arc<SubscriptionWorker>) {
+/// What becomes of the messages that a worker is reading or has buffered, although the store has lost them since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ReadAhead {
+    /// They are still delivered, and the next read counts what is lost after them.
+    Keep,
+    Drop,
+}
+
+fn end_unread(state: &mut WorkerState, loss: UnreadLoss, read_ahead: ReadAhead) {
+    if read_ahead == ReadAhead::Drop || !(state.reading.is_reading() || state.reading.buffered_bytes() > 0) {
+        state.handle(Event::Removed(LogStart::expired_unread(loss)));
+    }
+}
+
+async fn count_unread(worker: &Arc<SubscriptionWorker>, read_ahead: ReadAhead) {
     let Some((read, first_stored)) = first_unread(worker).await else { return };
     let loss = if read.number.is_some() {
         numbered_loss(worker, read, first_stored)
@@ -88,7 +110,7 @@ async fn count_unread(worker: &Arc<SubscriptionWorker>) {
         expired.map(|expired| loss(worker, read, first_stored.saturating_sub(expired), first_stored))
     };
     if let Some(loss) = loss {
-        worker.handle(Event::Removed(LogStart::expired_unread(loss)));
+        worker.update(|state| end_unread(state, loss, read_ahead));
     }
     progress::store_deferred(worker);
 }

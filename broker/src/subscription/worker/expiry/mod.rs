@@ -8,8 +8,8 @@
 //! store where the log begins. `Event::Removed` ends the job, which counts as expired, and the next job of its key can run. With
 //! `--give-up-after`, `give_up` would have made it a dead letter before, at the time that `age_limit` calculates.
 //!
-//! `losses` counts the messages that were never read, and `truncation` follows `truncate_queue`. `stale` reports the failing jobs that
-//! their task's `expires` or `missed` has skipped.
+//! `losses` counts the messages that were never read, and `truncation` follows `truncate_queue`. A task's policy can skip a job
+//! that is too old, or that a later occurrence of its schedule replaces. `stale` reports those that were skipped while they were failing.
 
 pub mod age_limit;
 pub mod give_up;
@@ -18,6 +18,7 @@ pub mod losses;
 pub mod stale;
 pub mod truncation;
 
+use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 /// When a worker next looks for messages that are older than `--give-up-after`.
@@ -35,6 +36,8 @@ enum GiveUpCheck {
 pub struct Expiry {
     /// When the start of the log was last checked.
     checked: Instant,
+    /// The read position at the watchdog's last visit.
+    visited_at: Option<MessageId>,
     give_up: GiveUpCheck,
     /// The running number at which the partition was last reported to be truncated, or 0.
     truncated_at: u64,
@@ -42,7 +45,7 @@ pub struct Expiry {
 
 impl Expiry {
     pub const fn new(now: Instant) -> Self {
-        Self { checked: now, give_up: GiveUpCheck::Unknown, truncated_at: 0 }
+        Self { checked: now, visited_at: None, give_up: GiveUpCheck::Unknown, truncated_at: 0 }
     }
 
     pub fn can_rest(&self) -> bool {
