@@ -106,6 +106,11 @@ impl Outages {
         }
     }
 
+    /// When a throttled task may next retry one of its jobs.
+    pub fn next_probe(&self, task: TopicId) -> Option<Instant> {
+        Some(self.tasks.get(&task)?.throttle?.until)
+    }
+
     /// Whether any lane could be held back.
     pub fn may_hold_back(&self) -> bool {
         self.has_failing_tasks() || self.subscriber.misses > 0

@@ -283,6 +283,11 @@ impl Lane {
         }
     }
 
+    /// Whether the latest failure of its first message has not counted, so that the throttle of its task applies to the retry.
+    pub fn is_held_by_outage(&self) -> bool {
+        self.trouble().is_some_and(|trouble| trouble.uncounted > 0 && !trouble.is_postponed) && !self.holds_up_others()
+    }
+
     pub fn is_isolated(&self) -> bool {
         self.trouble().is_some_and(|trouble| trouble.is_isolated)
     }

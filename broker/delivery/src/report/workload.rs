@@ -1,6 +1,6 @@
 //! Divides the unfinished messages that have been read into ready, running and waiting ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_metadata::Ordering;
 use hqueue_protocol::id::MessageId;
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::choose::Room;
 use crate::fail::RetryState;
 use crate::ids::id_of;
-use crate::lanes::{Calls, Class, Classes, Kind, Lane, Lanes, NANOS_PER_MS};
+use crate::lanes::{Calls, Class, Classes, Kind, Lane, Lanes, NANOS_PER_MS, WaitEnd};
 use crate::tasks::TopicId;
 
 /// The messages that are neither ready nor running are waiting. Times are milliseconds since 1970.
@@ -58,6 +58,8 @@ impl Workload {
                 && task.is_some_and(|task| retry.outages().is_failing(task))
                 && !retry.open_classes(task, now).has(class)
         };
+        let next_probe = |task: Option<TopicId>| retry.outages().next_probe(task?);
+        let mut probed = BTreeSet::new();
         let mut workload = Self::default();
         workload.add_calls(calls);
         for (_, lane) in lanes.iter() {
@@ -66,9 +68,22 @@ impl Workload {
             let running: u64 = sent.map(|run| u64::from(run.count_below(sent_to))).sum();
             workload.running += running;
             let of_task = jobs_of_first_task(lane).saturating_sub(running);
-            let task = lane.topic_id().filter(|_| of_task > 0).map(|topic| workload.tasks.entry(topic).or_default());
-            if lane.backlog.count() > running && !waits(lanes, lane, time) && !is_throttled(lane.topic_id(), lane.class) {
-                let due_ms = lane.backlog.first_from(sent_to).map(|next| lane.wait_end.due_ms(next, origin_ms));
+            let mut task = lane.topic_id().filter(|_| of_task > 0).map(|topic| workload.tasks.entry(topic).or_default());
+            let is_due =
+                lane.backlog.count() > running && !waits(lanes, lane, time) && !is_throttled(lane.topic_id(), lane.class);
+            let due_ms = lane.backlog.first_from(sent_to).map(|next| lane.wait_end.due_ms(next, origin_ms));
+            let probe = next_probe(lane.topic_id()).filter(|_| lane.is_held_by_outage());
+            if let (Some(at), Some(task)) = (probe, task.as_deref_mut()) {
+                // A throttle lets one job of the task through, however many are due.
+                let is_open = retry.open_classes(lane.topic_id(), now).has(Class::FAILED);
+                let is_probe = is_due && is_open && probed.insert(lane.topic_id());
+                task.waiting += of_task - u64::from(is_probe);
+                if is_probe {
+                    let due_ms = due_ms.max(WaitEnd::at(lanes.rules().timeline.time_of(at)).wall_ms(origin_ms));
+                    task.add_ready(1, due_ms);
+                    workload.add_ready(1, due_ms);
+                }
+            } else if is_due {
                 let ready = lane.backlog.count() - running;
                 let has_others = task.is_none() || ready > of_task;
                 if let Some(task) = task {
@@ -85,7 +100,7 @@ impl Workload {
         for (topic, times) in room.record.into_iter().flat_map(|record| record.due().topics()) {
             // The count does not tell retries from new jobs, but memory has the first of each kind.
             let has_new_jobs = lanes.index().pool(*topic).is_some_and(|pool| !pool.classes().and(Classes::CLEAN).is_empty());
-            if !is_paused(lanes, *topic) && (has_new_jobs || !is_throttled(*topic, Class::FAILED)) {
+            if !is_paused(lanes, *topic) && (has_new_jobs || next_probe(*topic).is_none()) {
                 workload.add_ready(times.messages(), times.earliest_ms());
                 if let Some(topic) = topic {
                     workload.tasks.entry(*topic).or_default().add_ready(times.messages(), times.earliest_ms());

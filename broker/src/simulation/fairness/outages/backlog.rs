@@ -4,10 +4,11 @@ use hqueue_protocol::generated::TJobSelector;
 use hqueue_protocol::rpc;
 use tokio::time::sleep;
 
-use super::cases::{DAY, SECOND, jobs, open};
-use super::{BROKEN, STEADY};
-use crate::simulation::cluster::{BROKERS, Cluster};
+use super::cases::{DAY, SECOND, jobs, keep_working, open};
+use super::{BROKEN, QUICK_RETRIES, STEADY};
+use crate::simulation::cluster::{BROKERS, Broker, Cluster};
 use crate::simulation::fairness::scene::{WARM_UP, topic};
+use crate::simulation::fairness::workload::Job;
 use crate::simulation::seeds::{seeds, simulate};
 
 const SLOW_RETRIES: [(&str, &str); 2] = [("retry-min", "1h"), ("retry-max", "1h")];
@@ -22,6 +23,26 @@ async fn unfinished(cluster: &Cluster, task: usize) -> i64 {
     let rows = cluster.call::<rpc::SubscriberStatus>(args).await.subscriptions.unwrap().remove(0).tasks.unwrap();
     let load = rows.into_iter().find(|row| row.topic == Some(topic(task))).unwrap().workload.unwrap();
     [load.ready, load.running, load.waiting].into_iter().flatten().sum()
+}
+
+#[test]
+fn one_job_of_an_outage_is_ready_while_no_slot_is_free() {
+    simulate(seeds(1), async || {
+        let cluster = Cluster::default();
+        let _broker = Broker::start_alone(&cluster).await;
+        let shop = open(&cluster, 1, DAY, &QUICK_RETRIES).await;
+        for _ in 0..3 {
+            shop.put(&jobs(BROKEN, 0..60)).await;
+        }
+        keep_working(&shop, 20).await;
+        let long: Vec<_> = jobs(STEADY, 100..104).into_iter().map(|job| Job { length: 30 * SECOND, ..job }).collect();
+        shop.put(&long).await;
+        sleep(20 * SECOND).await;
+        let args = rpc::SubscriberStatusArgs { queue_name: "q".into(), subscriber: "s".into() };
+        let status = cluster.client_of(0).call::<rpc::SubscriberStatus>(&args).await.unwrap();
+        let load = status.subscriptions.unwrap().remove(0).workload.unwrap();
+        assert_eq!((load.ready, load.running, load.waiting), (Some(1), Some(4), Some(169)));
+    });
 }
 
 #[test]
