@@ -72,6 +72,11 @@ impl CheckpointState {
     /// Records progress. Returns an urgency if the caller has to queue the worker for a write.
     pub fn advance(&mut self, progress: Checkpoint, token: Option<u64>, urgency: Urgency) -> Option<Urgency> {
         self.follow(progress, token, urgency);
+        self.request_write()
+    }
+
+    /// Returns an urgency if there is a change for which the caller has to queue the worker.
+    pub fn request_write(&mut self) -> Option<Urgency> {
         self.change.filter(|urgency| !self.set_queued(*urgency, true))
     }
 

@@ -310,8 +310,9 @@ impl Incarnation {
 }
 
 impl Retention for Incarnation {
+    /// A test may remove messages from the store at any time.
     fn has_size_limit(&self) -> bool {
-        false
+        true
     }
 
     fn ttl_ms(&self) -> i64 {

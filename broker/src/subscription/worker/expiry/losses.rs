@@ -63,9 +63,6 @@ impl SubscriptionWorker {
 ///
 /// Returns whether any of those have ended.
 pub async fn notice_for_status(worker: &Arc<SubscriptionWorker>, lacks_read: bool) -> bool {
-    if worker.is_resting() {
-        return false;
-    }
     let mut has_ended_read = false;
     if lacks_read
         && !truncation::is_missed(worker)
@@ -73,9 +70,9 @@ pub async fn notice_for_status(worker: &Arc<SubscriptionWorker>, lacks_read: boo
     {
         has_ended_read = worker.update_unstored(|state| log_start::apply(state, found));
     }
-    let read_to = worker.report().read_position.id;
+    let Some(read) = read_position(worker) else { return has_ended_read };
     // A filter's selection has to be renewed before its messages expire.
-    let is_worth_asking = worker.filter().is_selective() || worker.context.may_have_lost(worker.partition(), read_to);
+    let is_worth_asking = worker.filter().is_selective() || worker.context.may_have_lost(worker.partition(), read.id);
     if is_worth_asking
         && let Some((read, first_stored)) = first_unread(worker).await
         && let Some(loss) = numbered_loss(worker, read, first_stored)
@@ -122,16 +119,20 @@ async fn first_unread(worker: &SubscriptionWorker) -> Option<(Position, u64)> {
     if last <= Some(worker.checkpoint().id) || worker.awaits_survey() {
         return None;
     }
-    let report = worker.report();
-    let read = report.read_position;
-    if last <= Some(read.id) || !report.phase.reads() {
-        return None;
-    }
+    let read = read_position(worker).filter(|read| last > Some(read.id))?;
     Some((read, number_after(store, worker.partition(), read.id).await.ok()??))
 }
 
+/// Returns `None` while the position is changing. A resting worker stays at rest.
+fn read_position(worker: &SubscriptionWorker) -> Option<Position> {
+    match worker.state.lock_if_awake() {
+        Ok(state) => Some(state.delivery.report()).filter(|report| report.phase.reads()).map(|report| report.read_position),
+        Err(checkpoint) => Some(Position { id: checkpoint.id, number: checkpoint.number }),
+    }
+}
+
 /// The unread messages that have expired, if the read position has a running number.
-fn numbered_loss(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) -> Option<UnreadLoss> {
+fn numbered_loss(worker: &SubscriptionWorker, read: Position, first_stored: u64) -> Option<UnreadLoss> {
     selection::renew(worker, read, first_stored);
     let first = read.number?.max(worker.context.store.truncated_below(worker.partition()));
     (first < first_stored).then(|| loss(worker, read, first, first_stored)).filter(|loss| loss.messages > 0)

@@ -142,10 +142,14 @@ pub fn advance_unstored(state: &mut WorkerState) {
     state.checkpoint.follow(report.checkpoint, report.stored_token, Urgency::Prompt);
 }
 
-/// Asks for the writes that such a change has put off.
+/// Asks for the writes that a status has put off.
 pub fn store_deferred(worker: &Arc<SubscriptionWorker>) {
     if worker.state.lock_if_awake().is_ok_and(|state| state.progress.is_deferred) {
-        worker.update(|_| ());
+        return worker.update(|_| ());
+    }
+    let urgency = worker.state.checkpoint().request_write();
+    if let Some(urgency) = urgency {
+        worker.context.checkpoints.enqueue(Arc::clone(worker) as _, urgency);
     }
 }
 

@@ -33,8 +33,9 @@ impl StoredSelection {
     }
 }
 
-/// `first_stored` is the running number of the first stored message after `read`. The result is stored with the worker's next update.
-pub fn renew(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) {
+/// `first_stored` is the running number of the first stored message after `read`. This neither wakes the worker nor
+/// asks for a write. The watchdog or a shutdown stores the result.
+pub fn renew(worker: &SubscriptionWorker, read: Position, first_stored: u64) {
     if worker.context.store.now().latest_ms.saturating_sub(read.id.timestamp) < BEHIND_MS {
         return;
     }
@@ -51,5 +52,6 @@ pub fn renew(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64
     }
     *stored = Some(Arc::new(next));
     drop(stored);
-    worker.update_unstored(|state| if end < first_stored { state.checkpoint.touch() } else { state.checkpoint.touch_lazily() });
+    let mut checkpoint = worker.state.checkpoint();
+    if end < first_stored { checkpoint.touch() } else { checkpoint.touch_lazily() }
 }
