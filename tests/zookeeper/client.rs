@@ -64,11 +64,16 @@ async fn tell(coordinator: Arc<ZooKeeperCoordinator>) {
 fn act(coordinator: &dyn Coordinator) {
     let session = coordinator.session();
     let mut was_fenced = false;
+    let mut last_session = None;
     loop {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_millis();
         let state = *session.borrow();
         match state {
             SessionState::Held { id, lease_until: Some(until) } if tokio::time::Instant::now() < until => {
+                // On a busy machine, a new session can begin between two looks. Its id then shows that the old one is over.
+                if last_session.replace(id).is_some_and(|last| last != id) && !was_fenced {
+                    say(&format!("fenced {now}"));
+                }
                 was_fenced = false;
                 say(&format!("act {id} {now}"));
             }
