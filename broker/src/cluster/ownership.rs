@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::task::Waker;
+use std::time::Duration;
 
 use hqueue_coordination::Reservation;
 use hqueue_storage::per_partition::PerPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::lease::Lease;
 
@@ -31,6 +33,7 @@ pub struct Ownership {
     left: Notify,
     /// The broker is about to stop, so no partition resumes its calls.
     is_closing: AtomicBool,
+    last_given_up: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug, Default)]
@@ -97,7 +100,13 @@ impl Drop for Stay {
 impl Ownership {
     #[must_use]
     pub fn new(lease: Lease, partitions: i16) -> Self {
-        Self { lease, slots: (0..partitions).map(|_| Slot::default()).collect(), left: Notify::new(), is_closing: false.into() }
+        Self {
+            lease,
+            slots: (0..partitions).map(|_| Slot::default()).collect(),
+            left: Notify::new(),
+            is_closing: false.into(),
+            last_given_up: None.into(),
+        }
     }
 
     fn of(&self, partition: i16) -> Option<&Slot> {
@@ -125,9 +134,16 @@ impl Ownership {
 
     /// The partition is ours no more.
     pub fn gave_up(&self, partition: i16) {
-        if let Some(slot) = self.of(partition) {
-            slot.claimed.store(NONE, Ordering::Release);
+        if let Some(slot) = self.of(partition)
+            && slot.claimed.swap(NONE, Ordering::AcqRel) != NONE
+        {
+            *self.last_given_up.lock() = Some(Instant::now());
         }
+    }
+
+    #[must_use]
+    pub fn has_given_up_within(&self, time: Duration) -> bool {
+        self.last_given_up.lock().is_some_and(|at| at.elapsed() < time)
     }
 
     /// The session by which it was claimed, be it over or not.

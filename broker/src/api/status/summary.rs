@@ -18,6 +18,8 @@ use crate::wire::{to_i32, to_i64};
 
 /// Keeps the status small when every subscriber of a queue fails at once.
 pub const MAX_UNHEALTHY: usize = 10;
+/// The brokers answer a status at the same time, so their figures are rarely further apart than this.
+const ANSWER_SKEW: Duration = Duration::from_secs(2);
 
 pub fn unavailable(queue: &Unavailable) -> TQueueSummary {
     let partitions = Some(queue.record.as_ref().map_or(0, |record| record.partitions.into()));
@@ -73,7 +75,9 @@ pub async fn open(
     let omitted_problems = uses_digests.then(|| to_i64(digests::omitted_problems(&all, letters.len())));
     // A queue that is still opening may not know all of its subscribers yet.
     let is_opening = registry.get(&queue.wire_name()).is_none();
-    let is_partial = is_opening || offline > 0 || all.iter().any(|(_, digest)| digest.is_partial);
+    // The next owner of a partition may have answered before it got that.
+    let has_moved = queue.ownership.has_given_up_within(ANSWER_SKEW);
+    let is_partial = is_opening || has_moved || offline > 0 || all.iter().any(|(_, digest)| digest.is_partial);
     let summary = TQueueSummary {
         name: Some(queue.wire_name()),
         state: Some(queue.record().0.state.name().to_owned()),
