@@ -12,7 +12,8 @@
 //!    *offer* until there is a result. A letter that is no longer offered is withdrawn, so an interrupted command stops further letters.
 //! 3. That worker's `Delivery` sends the letter in turn with ordinary messages, and gives it one attempt.
 //! 4. If the subscriber accepts it, `store` removes the letter by appending a tombstone. If the command has ended by then, the worker asks
-//!    for the removal (`subscription/worker/dead_letters/removal.rs`). A crash before the removal leaves the letter, which the next redrive sends again.
+//!    for the removal (`subscription/worker/dead_letters/removal.rs`). A crash before the removal leaves the letter, which the next redrive
+//!    sends again.
 //! 5. If it fails, the letter stays. The command reports how many failed, and the first error.
 
 mod agenda;

@@ -152,6 +152,23 @@ pub fn set_running_aside(lanes: &mut Lanes, calls: &mut Calls, below: Ordinal) {
     }
 }
 
+/// Sets the messages of calls aside if later ones of their lanes are below this id, so that those can expire while the calls go on.
+pub fn set_calls_aside(lanes: &mut Lanes, calls: &mut Calls, below: Ordinal) {
+    for call in calls.iter_mut().filter(|call| !call.is_redelivery) {
+        for (id, to) in call.lanes.clone() {
+            let is_ordered = |lane: &&Lane| !lane.kind.is_loose() && lane.class != Class::FORMER;
+            let next = lanes.get(id).filter(is_ordered).and_then(|lane| lane.backlog.first_from(to));
+            if next.is_none_or(|next| next >= below) {
+                continue;
+            }
+            while let Some(run) = lanes.get(id).and_then(|lane| lane.backlog.front_below(to).next()) {
+                let Some(aside) = move_aside(lanes, id, to, |aside| aside.flight = Some(run.end())) else { break };
+                call.lanes.push((aside, run.end()));
+            }
+        }
+    }
+}
+
 /// Moves the part of a lane's first run that is below `to` into a new loose lane, and returns that.
 fn move_aside(lanes: &mut Lanes, id: LaneId, to: Ordinal, prepare: impl FnOnce(&mut Lane)) -> Option<LaneId> {
     let mut aside = lanes.update(id, |lane| {

@@ -121,8 +121,9 @@ impl Replies<'_> {
             self.retry.on_given_back(call.parts.last().map_or(0, |(_, end)| *end), returned);
         }
         let Some(limit) = call.truncate(count) else { return };
-        // An interrupted message may have left an ordered lane, which has to wait for as long as its handler runs.
-        let is_aside = |lane: &Lane| lane.kind == Kind::Loose && lane.first() < lane.dead_to().min(limit);
+        // An interrupted or expired message may have left an ordered lane, which has to wait for as long as its handler runs.
+        let expired_below = self.lanes.rules().expired_below;
+        let is_aside = |lane: &Lane| lane.kind == Kind::Loose && lane.first() < lane.dead_to().max(expired_below).min(limit);
         let keeps_aside = call.lanes.iter().filter_map(|(id, _)| self.lanes.get(*id)).any(is_aside);
         call.lanes.retain_mut(|(id, to)| {
             if *to <= limit {

@@ -470,7 +470,7 @@ impl Lanes {
         let old = old.unwrap_or_else(|| Entry::of(lane));
         let result = change(lane);
         let Rules { finished_below, expired_below, .. } = self.rules;
-        if lane.flight.is_none() && lane.first() < finished_below.max(expired_below) {
+        if !lane.is_first_in_call() && lane.first() < finished_below.max(expired_below) {
             lane.finish_below(finished_below);
             for run in lane.backlog.front_below(expired_below) {
                 let parts = [(Loss::Truncated, run.below(self.truncated_below)), (Loss::Expired, run.from(self.truncated_below))];

@@ -7,6 +7,7 @@ use super::Delivery;
 use crate::choose::Occurrences;
 use crate::chunk::Position;
 use crate::ending::{How, IdRanges, LogStart, Loss};
+use crate::fail::poison;
 use crate::ids::{id_of, ordinal};
 use crate::lanes::{Bodies, Rules};
 use crate::phase::{Change, Phase};
@@ -26,6 +27,7 @@ impl Delivery {
             let read_before = start.unread.map_or(0, |unread| ordinal(unread.after.id).saturating_add(1));
             self.lanes.note_truncation(below.max(read_before));
         }
+        poison::set_calls_aside(&mut self.lanes, &mut self.calls, below);
         self.lanes.expire(below);
         self.bodies.forget_below(below);
         if let Some(unread) = start.unread.filter(|unread| unread.after == self.cursor.end()) {

@@ -1,4 +1,4 @@
-//! Looking at a backlog costs neither writes nor memory.
+//! A scrape shows what has expired, and costs neither writes nor memory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use hqueue_protocol::rpc;
 use tokio::time::sleep;
 
 use crate::simulation::clients::consumer::Consumer;
+use crate::simulation::clients::worker::Worker;
 use crate::simulation::cluster::{Broker, Cluster};
 use crate::simulation::history::Label;
 use crate::simulation::seeds::{seeds, simulate};
@@ -20,7 +21,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const TTL_SECONDS: i64 = 10;
 
 /// Creates a queue whose subscriber wants one topic, and has no consumer.
-async fn create(cluster: &Cluster) {
+async fn create(cluster: &Cluster, options: &[(&str, &str)]) {
     let client = cluster.client_of(0);
     let spec = TQueueSpec { name: Some("q".into()), partitions: Some(1), ttl_seconds: Some(TTL_SECONDS), ..Default::default() };
     client.call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await.unwrap();
@@ -28,6 +29,7 @@ async fn create(cluster: &Cluster) {
         name: Some("s".into()),
         topics: Some(vec!["wanted".into()]),
         start_position: Some("earliest".into()),
+        options: Some(options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()),
         ..Default::default()
     };
     client.call::<rpc::AddSubscriber>(&rpc::AddSubscriberArgs { queue_name: "q".into(), spec }).await.unwrap();
@@ -50,7 +52,7 @@ fn scrapes_show_every_expiry_and_add_no_writes() {
     simulate(seeds(1), async || {
         let cluster = Cluster::default();
         let broker = Broker::start_alone(&cluster).await;
-        create(&cluster).await;
+        create(&cluster, &[]).await;
         let writes = async || broker.session.get(&paths::checkpoint("q", 0, "s")).await.unwrap().unwrap().version;
         let mut puts = 0;
         let mut writes_by_phase = Vec::new();
@@ -83,7 +85,7 @@ fn a_scrape_does_not_wake_a_resting_partition() {
     simulate(seeds(1), async || {
         let cluster = Cluster::default();
         let broker = Broker::start_alone(&cluster).await;
-        create(&cluster).await;
+        create(&cluster, &[]).await;
         let consumer = Consumer { queue: "q", history: Arc::default(), handler: Arc::new(|_| (Duration::ZERO, None)) };
         let _consumer = consumer.start(&cluster, &Host::new(10));
         sleep(5 * SECOND).await;
@@ -97,5 +99,29 @@ fn a_scrape_does_not_wake_a_resting_partition() {
         assert_eq!(STATES_BUILT.get(), before);
         put(&cluster, "wanted").await;
         assert_eq!(STATES_BUILT.get(), before + 1, "the partition was resting");
+    });
+}
+
+#[test]
+fn jobs_that_expire_behind_a_running_one_are_counted() {
+    simulate(seeds(1), async || {
+        for ordering in ["key", "partition"] {
+            let cluster = Cluster::default();
+            let broker = Broker::start_alone(&cluster).await;
+            create(&cluster, &[("ordering", ordering)]).await;
+            let consumer = Consumer { queue: "q", history: Arc::default(), handler: Arc::new(|_| (100 * SECOND, None)) };
+            let _worker = Worker::start(&consumer, 2, &cluster, &Host::new(10));
+            sleep(5 * SECOND).await;
+            for _ in 0..50 {
+                put(&cluster, "wanted").await;
+            }
+            sleep(20 * SECOND).await;
+            assert_eq!(figure(&broker, "hqueue_expired_unread_messages_total{").await, 49, "{ordering}");
+            put(&cluster, "wanted").await;
+            sleep(5 * SECOND).await;
+            assert_eq!(consumer.history.lock().begun.values().flatten().count(), 1, "the running job still holds its key");
+            sleep(100 * SECOND).await;
+            assert_eq!(figure(&broker, "hqueue_expired_unread_messages_total{").await, 50, "{ordering}");
+        }
     });
 }

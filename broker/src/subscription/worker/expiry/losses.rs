@@ -8,7 +8,7 @@ use std::time::Duration;
 use hqueue_delivery::{Event, How, LogStart, Loss, Phase, Position, UnreadLoss};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{log_start, truncation};
 use crate::partition::{MessageScanner, TopicFilter, number_after};
@@ -20,17 +20,13 @@ use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 /// Enough to load tens of thousands of expired lanes, and a small part of the time that a seek has.
 const LOAD_WAIT: Duration = Duration::from_secs(1);
+/// A consumer that keeps up takes a buffered batch within this time. A slower one must not delay the alert about its losses.
+const BUFFER_GRACE: Duration = Duration::from_secs(5);
 
 impl SubscriptionWorker {
     /// Counts and stores its losses, for the watchdog. Returns the oldest message that the store has after the checkpoint.
     pub async fn count_losses(self: &Arc<Self>) -> Result<Option<MessageId>, StoreError> {
-        let mut oldest_held = None;
-        let mut is_stuck = false;
-        if let Ok(mut state) = self.state.lock_if_awake() {
-            let report = state.delivery.report();
-            oldest_held = report.oldest;
-            is_stuck = state.expiry.visited_at.replace(report.read_position.id) == Some(report.read_position.id);
-        }
+        let oldest_held = self.state.lock_if_awake().ok().and_then(|state| state.delivery.report().oldest);
         let checkpoint = self.checkpoint().id;
         let is_caught_up = self.context.store.committed(self.partition())?.last <= Some(checkpoint);
         if (is_caught_up && oldest_held.is_none()) || self.awaits_survey() {
@@ -40,7 +36,7 @@ impl SubscriptionWorker {
         if oldest_held.is_some_and(|held| oldest_stored.is_none_or(|stored| stored > held)) {
             log_start::follow(self, true).await;
         }
-        Box::pin(count_unread(self, if is_stuck { ReadAhead::Drop } else { ReadAhead::Keep })).await;
+        Box::pin(count_unread(self, ReadAhead::Keep)).await;
         Ok(oldest_stored)
     }
 
@@ -85,13 +81,17 @@ pub async fn notice_for_status(worker: &Arc<SubscriptionWorker>, lacks_read: boo
 /// What becomes of the messages that a worker is reading or has buffered, although the store has lost them since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReadAhead {
-    /// They are still delivered, and the next read counts what is lost after them.
+    /// They are still delivered if that takes less than [`BUFFER_GRACE`]. The next read then counts what is lost after them.
     Keep,
     Drop,
 }
 
 fn end_unread(state: &mut WorkerState, loss: UnreadLoss, read_ahead: ReadAhead) {
-    if read_ahead == ReadAhead::Drop || !(state.reading.is_reading() || state.reading.buffered_bytes() > 0) {
+    let counted = state.checkpoint.past().discards.expired;
+    state.expiry.waiting_loss.take_if(|(_, then)| *then != counted);
+    let (since, _) = *state.expiry.waiting_loss.get_or_insert((Instant::now(), counted));
+    let is_draining = state.reading.buffered_bytes() > 0 && since.elapsed() < BUFFER_GRACE;
+    if read_ahead == ReadAhead::Drop || !(state.reading.is_reading() || is_draining) {
         state.handle(Event::Removed(LogStart::expired_unread(loss)));
     }
 }

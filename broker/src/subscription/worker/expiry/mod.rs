@@ -18,7 +18,6 @@ pub mod losses;
 pub mod stale;
 pub mod truncation;
 
-use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 /// When a worker next looks for messages that are older than `--give-up-after`.
@@ -36,8 +35,8 @@ enum GiveUpCheck {
 pub struct Expiry {
     /// When the start of the log was last checked.
     checked: Instant,
-    /// The read position at the watchdog's last visit.
-    visited_at: Option<MessageId>,
+    /// When unread messages were first found missing, and how many expired ones had been counted by then.
+    waiting_loss: Option<(Instant, u64)>,
     give_up: GiveUpCheck,
     /// The running number at which the partition was last reported to be truncated, or 0.
     truncated_at: u64,
@@ -45,7 +44,7 @@ pub struct Expiry {
 
 impl Expiry {
     pub const fn new(now: Instant) -> Self {
-        Self { checked: now, visited_at: None, give_up: GiveUpCheck::Unknown, truncated_at: 0 }
+        Self { checked: now, waiting_loss: None, give_up: GiveUpCheck::Unknown, truncated_at: 0 }
     }
 
     pub fn can_rest(&self) -> bool {
