@@ -236,7 +236,8 @@ impl SubscriptionWorker {
     pub fn close(self: &Arc<Self>) {
         if let Some(mut resting) = self.state.resting() {
             resting.is_closed = true;
-            return;
+            drop(resting);
+            return progress::store_deferred(self);
         }
         self.update(WorkerState::close);
     }
