@@ -240,6 +240,14 @@ struct TJobStatus {
   10: optional Text subscriber
 }
 
+/** The result of cancelJob or retryJob. */
+struct TJobChange {
+  /** False if the job's state does not allow the change. */
+  1: bool applied,
+  /** The job's status afterwards. */
+  2: TJobStatus status
+}
+
 /** A delayed put that has not entered its partition yet. */
 struct TDelayedPut {
   1: string handle,
@@ -714,7 +722,14 @@ service HQueueService {
    * want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
    * INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
    */
-  TJobStatus getJobStatus(1: Text queueName, 2: string jobID, 3: Text subscriber) throws (1: HQueueError error)
+  TJobStatus getJobStatus(1: Text queueName, 2: string jobID, 3: Text subscriber) throws (1: HQueueError error),
+  /**
+   * Cancels an unfinished job, and interrupts it if it is running. An empty subscriber means tasks. If it is applied, the job is skipped with
+   * the reason cancelled, and is not pushed again. A repeated call is applied too, so the call can be repeated after any retryable error.
+   * A scheduled job needs the grant produce, a due one consume for the subscriber, and a dead one that is being retried admin.
+   * Brokers up to 0.1.5 do not have this method.
+   */
+  TJobChange cancelJob(1: Text queueName, 2: string jobID, 3: Text subscriber) throws (1: HQueueError error)
 }
 
 /** The settings of a new queue. */
@@ -988,6 +1003,34 @@ struct TJobSelector {
   1: optional binary topic,
   /** An empty key selects the jobs that have none, or an invented one (hq-any-...). */
   2: optional binary key
+}
+
+/** The result of one call of cancelJobs or retryJobs. */
+struct TChangedJobs {
+  /** How many jobs this call has changed, or would change. */
+  1: i64 jobs,
+  /** False: the count is a lower bound. All selected jobs are changed nevertheless. */
+  2: bool exact,
+  /** If it is set, the call has to be repeated with this cursor. */
+  3: optional string cursor,
+  /** From retryJobs: how many of the jobs an operator had set aside with skip. */
+  4: optional i64 setAside
+}
+
+/** A row of listJobsByState. Texts are cut to 256 bytes. The key and the arguments are left out for a caller that may not consume. */
+struct TListedJob {
+  1: TJobStatus status,
+  2: binary task,
+  3: optional binary key,
+  4: optional binary arguments
+}
+
+struct TJobPage {
+  1: list<TListedJob> jobs,
+  /** If it is set, there may be further jobs, even if this page is empty. */
+  2: optional string cursor,
+  /** Why jobs may be missing. */
+  3: list<string> warnings
 }
 
 struct TSkippedJobs {
@@ -1560,6 +1603,26 @@ service HQueueAdminService {
    * result has a cursor. The first cursor is empty. An empty key requires a topic. With dryRun nothing is changed.
    */
   TCancelledJobs cancelDelayedJobs(1: Text queueName, 2: TJobSelector selector, 3: string cursor, 4: bool dryRun)
+      throws (1: HQueueError error),
+  /**
+   * Runs a scheduled or retrying job now, or gives a dead one new attempts. An empty subscriber means tasks. The request is stored when the
+   * call returns, and needs no worker. It is applied, and changes nothing, if the job is queued or running.
+   */
+  TJobChange retryJob(1: Text queueName, 2: string jobID, 3: Text subscriber) throws (1: HQueueError error),
+  /**
+   * Cancels the selected jobs that are unfinished now. Running jobs may finish, but are not retried. Scheduled jobs are cancelled only for
+   * the subscriber tasks. The first cursor is empty. An empty key requires a topic. With dryRun the jobs are only counted.
+   */
+  TChangedJobs cancelJobs(1: Text queueName, 2: Text subscriber, 3: TJobSelector selector, 4: string cursor, 5: bool dryRun)
+      throws (1: HQueueError error),
+  /** Like retryJob for the selected jobs that are dead or retrying. The other arguments are those of cancelJobs. */
+  TChangedJobs retryJobs(1: Text queueName, 2: Text subscriber, 3: TJobSelector selector, 4: string cursor, 5: bool dryRun)
+      throws (1: HQueueError error),
+  /**
+   * Searches for about a second for up to `limit` jobs in one state, which is any state of TJobStatus but unknown. The selector may be empty.
+   * Dead, succeeded and skipped jobs are listed newest first, and the others oldest first. The first cursor is empty.
+   */
+  TJobPage listJobsByState(1: Text queueName, 2: Text subscriber, 3: string state, 4: TJobSelector selector, 5: string cursor, 6: i32 limit)
       throws (1: HQueueError error)
 }
 
@@ -1584,7 +1647,10 @@ struct TKeptLetter {
   2: TMessageID id,
   3: i32 attempts,
   /** Why it could not be consumed. */
-  4: string error
+  4: string error,
+  /** Set while the job is being retried: when its next attempt is due, and how many attempts of that retry have failed. */
+  5: optional i64 retryDueAtMs,
+  6: optional i32 retryAttempts
 }
 
 /** The results of offerLetters. A failure is reported once. A message in neither list is still waiting or running. */

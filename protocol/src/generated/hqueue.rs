@@ -1753,6 +1753,88 @@ impl Default for TJobStatus {
 }
 
 //
+// TJobChange
+//
+
+/// The result of cancelJob or retryJob.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TJobChange {
+  /// False if the job's state does not allow the change.
+  pub applied: Option<bool>,
+  /// The job's status afterwards.
+  pub status: Option<TJobStatus>,
+}
+
+impl TJobChange {
+  pub fn new<F1, F2>(applied: F1, status: F2) -> TJobChange where F1: Into<Option<bool>>, F2: Into<Option<TJobStatus>> {
+    TJobChange {
+      applied: applied.into(),
+      status: status.into(),
+    }
+  }
+}
+
+impl TSerializable for TJobChange {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TJobChange> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<bool> = Some(false);
+    let mut f_2: Option<TJobStatus> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bool()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TJobStatus::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TJobChange {
+      applied: f_1,
+      status: f_2,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TJobChange");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.applied {
+      o_prot.write_field_begin(&TFieldIdentifier::new("applied", TType::Bool, 1))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.status {
+      o_prot.write_field_begin(&TFieldIdentifier::new("status", TType::Struct, 2))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TJobChange {
+  fn default() -> Self {
+    TJobChange{
+      applied: Some(false),
+      status: None,
+    }
+  }
+}
+
+//
 // TDelayedPut
 //
 
@@ -7519,6 +7601,341 @@ impl Default for TJobSelector {
 }
 
 //
+// TChangedJobs
+//
+
+/// The result of one call of cancelJobs or retryJobs.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TChangedJobs {
+  /// How many jobs this call has changed, or would change.
+  pub jobs: Option<i64>,
+  /// False: the count is a lower bound. All selected jobs are changed nevertheless.
+  pub exact: Option<bool>,
+  /// If it is set, the call has to be repeated with this cursor.
+  pub cursor: Option<String>,
+  /// From retryJobs: how many of the jobs an operator had set aside with skip.
+  pub set_aside: Option<i64>,
+}
+
+impl TChangedJobs {
+  pub fn new<F1, F2, F3, F4>(jobs: F1, exact: F2, cursor: F3, set_aside: F4) -> TChangedJobs where F1: Into<Option<i64>>, F2: Into<Option<bool>>, F3: Into<Option<String>>, F4: Into<Option<i64>> {
+    TChangedJobs {
+      jobs: jobs.into(),
+      exact: exact.into(),
+      cursor: cursor.into(),
+      set_aside: set_aside.into(),
+    }
+  }
+}
+
+impl TSerializable for TChangedJobs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TChangedJobs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<bool> = Some(false);
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<i64> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bool()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i64()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TChangedJobs {
+      jobs: f_1,
+      exact: f_2,
+      cursor: f_3,
+      set_aside: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TChangedJobs");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.jobs {
+      o_prot.write_field_begin(&TFieldIdentifier::new("jobs", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.exact {
+      o_prot.write_field_begin(&TFieldIdentifier::new("exact", TType::Bool, 2))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.cursor {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.set_aside {
+      o_prot.write_field_begin(&TFieldIdentifier::new("setAside", TType::I64, 4))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TChangedJobs {
+  fn default() -> Self {
+    TChangedJobs{
+      jobs: Some(0),
+      exact: Some(false),
+      cursor: Some("".to_owned()),
+      set_aside: Some(0),
+    }
+  }
+}
+
+//
+// TListedJob
+//
+
+/// A row of listJobsByState. Texts are cut to 256 bytes. The key and the arguments are left out for a caller that may not consume.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TListedJob {
+  pub status: Option<TJobStatus>,
+  pub task: Option<Vec<u8>>,
+  pub key: Option<Vec<u8>>,
+  pub arguments: Option<Vec<u8>>,
+}
+
+impl TListedJob {
+  pub fn new<F1, F2, F3, F4>(status: F1, task: F2, key: F3, arguments: F4) -> TListedJob where F1: Into<Option<TJobStatus>>, F2: Into<Option<Vec<u8>>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>> {
+    TListedJob {
+      status: status.into(),
+      task: task.into(),
+      key: key.into(),
+      arguments: arguments.into(),
+    }
+  }
+}
+
+impl TSerializable for TListedJob {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TListedJob> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<TJobStatus> = None;
+    let mut f_2: Option<Vec<u8>> = Some(Vec::new());
+    let mut f_3: Option<Vec<u8>> = None;
+    let mut f_4: Option<Vec<u8>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = TJobStatus::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_bytes()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TListedJob {
+      status: f_1,
+      task: f_2,
+      key: f_3,
+      arguments: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TListedJob");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.status {
+      o_prot.write_field_begin(&TFieldIdentifier::new("status", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.task {
+      o_prot.write_field_begin(&TFieldIdentifier::new("task", TType::String, 2))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.key {
+      o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 3))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.arguments {
+      o_prot.write_field_begin(&TFieldIdentifier::new("arguments", TType::String, 4))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TListedJob {
+  fn default() -> Self {
+    TListedJob{
+      status: None,
+      task: Some(Vec::new()),
+      key: Some(Vec::new()),
+      arguments: Some(Vec::new()),
+    }
+  }
+}
+
+//
+// TJobPage
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TJobPage {
+  pub jobs: Option<Vec<TListedJob>>,
+  /// If it is set, there may be further jobs, even if this page is empty.
+  pub cursor: Option<String>,
+  /// Why jobs may be missing.
+  pub warnings: Option<Vec<String>>,
+}
+
+impl TJobPage {
+  pub fn new<F1, F2, F3>(jobs: F1, cursor: F2, warnings: F3) -> TJobPage where F1: Into<Option<Vec<TListedJob>>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>> {
+    TJobPage {
+      jobs: jobs.into(),
+      cursor: cursor.into(),
+      warnings: warnings.into(),
+    }
+  }
+}
+
+impl TSerializable for TJobPage {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TJobPage> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<TListedJob>> = Some(Vec::new());
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<Vec<String>> = Some(Vec::new());
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TListedJob> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_58 = TListedJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_58);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_59 = i_prot.read_string()?;
+            val.push(list_elem_59);
+          }
+          i_prot.read_list_end()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TJobPage {
+      jobs: f_1,
+      cursor: f_2,
+      warnings: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TJobPage");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.jobs {
+      o_prot.write_field_begin(&TFieldIdentifier::new("jobs", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.cursor {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 2))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("warnings", TType::List, 3))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TJobPage {
+  fn default() -> Self {
+    TJobPage{
+      jobs: Some(Vec::new()),
+      cursor: Some("".to_owned()),
+      warnings: Some(Vec::new()),
+    }
+  }
+}
+
+//
 // TSkippedJobs
 //
 
@@ -7681,8 +8098,8 @@ impl TSerializable for TDelayedPage {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_58);
+            let list_elem_60 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -8497,8 +8914,8 @@ impl TSerializable for TProblem {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = i_prot.read_bytes()?;
-            val.push(list_elem_59);
+            let list_elem_61 = i_prot.read_bytes()?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -9117,8 +9534,8 @@ impl TSerializable for TWorkerStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = i_prot.read_bytes()?;
-            val.push(list_elem_60);
+            let list_elem_62 = i_prot.read_bytes()?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -9377,8 +9794,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = i_prot.read_string()?;
-            val.push(list_elem_61);
+            let list_elem_63 = i_prot.read_string()?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -9387,8 +9804,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = i_prot.read_bytes()?;
-            val.push(list_elem_62);
+            let list_elem_64 = i_prot.read_bytes()?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -9441,8 +9858,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_63);
+            let list_elem_65 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -9451,8 +9868,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = i_prot.read_string()?;
-            val.push(list_elem_64);
+            let list_elem_66 = i_prot.read_string()?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -9461,8 +9878,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = i_prot.read_bytes()?;
-            val.push(list_elem_65);
+            let list_elem_67 = i_prot.read_bytes()?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -9475,9 +9892,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_66 = i_prot.read_string()?;
-            let map_val_67 = i_prot.read_string()?;
-            val.insert(map_key_66, map_val_67);
+            let map_key_68 = i_prot.read_string()?;
+            let map_val_69 = i_prot.read_string()?;
+            val.insert(map_key_68, map_val_69);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -9490,8 +9907,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = i_prot.read_string()?;
-            val.push(list_elem_68);
+            let list_elem_70 = i_prot.read_string()?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -9500,8 +9917,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_69);
+            let list_elem_71 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -9510,8 +9927,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_70);
+            let list_elem_72 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
@@ -9524,8 +9941,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = i_prot.read_bytes()?;
-            val.push(list_elem_71);
+            let list_elem_73 = i_prot.read_bytes()?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_31 = Some(val);
@@ -9534,8 +9951,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = i_prot.read_i16()?;
-            val.push(list_elem_72);
+            let list_elem_74 = i_prot.read_i16()?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_32 = Some(val);
@@ -9552,8 +9969,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = i_prot.read_bytes()?;
-            val.push(list_elem_73);
+            let list_elem_75 = i_prot.read_bytes()?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_35 = Some(val);
@@ -9562,8 +9979,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_74);
+            let list_elem_76 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_36 = Some(val);
@@ -9576,8 +9993,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TTaskStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = TTaskStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_75);
+            let list_elem_77 = TTaskStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_38 = Some(val);
@@ -9586,8 +10003,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TWorkerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = TWorkerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_76);
+            let list_elem_78 = TWorkerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_39 = Some(val);
@@ -10173,8 +10590,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_77);
+            let list_elem_79 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -10183,8 +10600,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_78);
+            let list_elem_80 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -10193,8 +10610,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = i_prot.read_string()?;
-            val.push(list_elem_79);
+            let list_elem_81 = i_prot.read_string()?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -10211,9 +10628,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_80 = i_prot.read_string()?;
-            let map_val_81 = i_prot.read_i64()?;
-            val.insert(map_key_80, map_val_81);
+            let map_key_82 = i_prot.read_string()?;
+            let map_val_83 = i_prot.read_i64()?;
+            val.insert(map_key_82, map_val_83);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -10222,9 +10639,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_82 = i_prot.read_string()?;
-            let map_val_83 = i_prot.read_i64()?;
-            val.insert(map_key_82, map_val_83);
+            let map_key_84 = i_prot.read_string()?;
+            let map_val_85 = i_prot.read_i64()?;
+            val.insert(map_key_84, map_val_85);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -10237,8 +10654,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_84);
+            let list_elem_86 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_11 = Some(val);
@@ -10640,8 +11057,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_85);
+            let list_elem_87 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -10650,9 +11067,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_86 = i_prot.read_string()?;
-            let map_val_87 = i_prot.read_i64()?;
-            val.insert(map_key_86, map_val_87);
+            let map_key_88 = i_prot.read_string()?;
+            let map_val_89 = i_prot.read_i64()?;
+            val.insert(map_key_88, map_val_89);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -11014,8 +11431,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_88);
+            let list_elem_90 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11024,8 +11441,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_91 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11038,8 +11455,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = i_prot.read_string()?;
-            val.push(list_elem_90);
+            let list_elem_92 = i_prot.read_string()?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -11052,15 +11469,15 @@ impl TSerializable for TClusterStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_91 = i_prot.read_string()?;
+            let map_key_93 = i_prot.read_string()?;
             let list_ident = i_prot.read_list_begin()?;
-            let mut map_val_92: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            let mut map_val_94: Vec<String> = Vec::with_capacity(list_ident.size as usize);
             for _ in 0..list_ident.size {
-              let list_elem_93 = i_prot.read_string()?;
-              map_val_92.push(list_elem_93);
+              let list_elem_95 = i_prot.read_string()?;
+              map_val_94.push(list_elem_95);
             }
             i_prot.read_list_end()?;
-            val.insert(map_key_91, map_val_92);
+            val.insert(map_key_93, map_val_94);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -11069,8 +11486,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_94);
+            let list_elem_96 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -11079,8 +11496,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_97 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -11332,9 +11749,9 @@ impl TSerializable for TPartialBackup {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_96 = i_prot.read_string()?;
-            let map_val_97 = i_prot.read_string()?;
-            val.insert(map_key_96, map_val_97);
+            let map_key_98 = i_prot.read_string()?;
+            let map_val_99 = i_prot.read_string()?;
+            val.insert(map_key_98, map_val_99);
           }
           i_prot.read_map_end()?;
           f_2 = Some(val);
@@ -11533,8 +11950,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = i_prot.read_i16()?;
-            val.push(list_elem_98);
+            let list_elem_100 = i_prot.read_i16()?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11782,8 +12199,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = i_prot.read_string()?;
-            val.push(list_elem_99);
+            let list_elem_101 = i_prot.read_string()?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11792,8 +12209,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = i_prot.read_bytes()?;
-            val.push(list_elem_100);
+            let list_elem_102 = i_prot.read_bytes()?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11802,9 +12219,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_101 = i_prot.read_string()?;
-            let map_val_102 = i_prot.read_string()?;
-            val.insert(map_key_101, map_val_102);
+            let map_key_103 = i_prot.read_string()?;
+            let map_val_104 = i_prot.read_string()?;
+            val.insert(map_key_103, map_val_104);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -11813,8 +12230,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = i_prot.read_string()?;
-            val.push(list_elem_103);
+            let list_elem_105 = i_prot.read_string()?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -12284,15 +12701,20 @@ pub struct TKeptLetter {
   pub attempts: Option<i32>,
   /// Why it could not be consumed.
   pub error: Option<String>,
+  /// Set while the job is being retried: when its next attempt is due, and how many attempts of that retry have failed.
+  pub retry_due_at_ms: Option<i64>,
+  pub retry_attempts: Option<i32>,
 }
 
 impl TKeptLetter {
-  pub fn new<F1, F2, F3, F4>(subscriber: F1, id: F2, attempts: F3, error: F4) -> TKeptLetter where F1: Into<Option<Text>>, F2: Into<Option<TMessageID>>, F3: Into<Option<i32>>, F4: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6>(subscriber: F1, id: F2, attempts: F3, error: F4, retry_due_at_ms: F5, retry_attempts: F6) -> TKeptLetter where F1: Into<Option<Text>>, F2: Into<Option<TMessageID>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<i64>>, F6: Into<Option<i32>> {
     TKeptLetter {
       subscriber: subscriber.into(),
       id: id.into(),
       attempts: attempts.into(),
       error: error.into(),
+      retry_due_at_ms: retry_due_at_ms.into(),
+      retry_attempts: retry_attempts.into(),
     }
   }
 }
@@ -12304,6 +12726,8 @@ impl TSerializable for TKeptLetter {
     let mut f_2: Option<TMessageID> = None;
     let mut f_3: Option<i32> = Some(0);
     let mut f_4: Option<String> = Some("".to_owned());
+    let mut f_5: Option<i64> = None;
+    let mut f_6: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -12327,6 +12751,14 @@ impl TSerializable for TKeptLetter {
           let val = i_prot.read_string()?;
           f_4 = Some(val);
         },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i32()?;
+          f_6 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -12339,6 +12771,8 @@ impl TSerializable for TKeptLetter {
       id: f_2,
       attempts: f_3,
       error: f_4,
+      retry_due_at_ms: f_5,
+      retry_attempts: f_6,
     };
     Ok(ret)
   }
@@ -12365,6 +12799,16 @@ impl TSerializable for TKeptLetter {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.retry_due_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("retryDueAtMs", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.retry_attempts {
+      o_prot.write_field_begin(&TFieldIdentifier::new("retryAttempts", TType::I32, 6))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -12377,6 +12821,8 @@ impl Default for TKeptLetter {
       id: None,
       attempts: Some(0),
       error: Some("".to_owned()),
+      retry_due_at_ms: Some(0),
+      retry_attempts: Some(0),
     }
   }
 }
@@ -12429,8 +12875,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_104);
+            let list_elem_106 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -12439,8 +12885,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_105);
+            let list_elem_107 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12710,8 +13156,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_106);
+            let list_elem_108 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -13125,6 +13571,11 @@ pub trait THQueueServiceSyncClient {
   /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
   /// INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
   fn get_job_status(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus>;
+  /// Cancels an unfinished job, and interrupts it if it is running. An empty subscriber means tasks. If it is applied, the job is skipped with
+  /// the reason cancelled, and is not pushed again. A repeated call is applied too, so the call can be repeated after any retryable error.
+  /// A scheduled job needs the grant produce, a due one consume for the subscriber, and a dead one that is being retried admin.
+  /// Brokers up to 0.1.5 do not have this method.
+  fn cancel_job(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange>;
 }
 
 pub trait THQueueServiceSyncClientMarker {}
@@ -14096,6 +14547,33 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn cancel_job(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("cancelJob", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceCancelJobArgs { queue_name, job_i_d, subscriber };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("cancelJob", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceCancelJobResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -14189,6 +14667,11 @@ pub trait HQueueServiceSyncHandler {
   /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
   /// INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
   fn handle_get_job_status(&self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus>;
+  /// Cancels an unfinished job, and interrupts it if it is running. An empty subscriber means tasks. If it is applied, the job is skipped with
+  /// the reason cancelled, and is not pushed again. A repeated call is applied too, so the call can be repeated after any retryable error.
+  /// A scheduled job needs the grant produce, a due one consume for the subscriber, and a dead one that is being retried admin.
+  /// Brokers up to 0.1.5 do not have this method.
+  fn handle_cancel_job(&self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange>;
 }
 
 pub struct HQueueServiceSyncProcessor<H: HQueueServiceSyncHandler> {
@@ -14305,6 +14788,9 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_get_job_status(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_get_job_status(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_cancel_job(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_cancel_job(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -16411,6 +16897,66 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_cancel_job<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceCancelJobArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_cancel_job(args.queue_name, args.job_i_d, args.subscriber) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("cancelJob", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceCancelJobResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceCancelJobResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("cancelJob", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("cancelJob", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("cancelJob", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("cancelJob", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> {
@@ -16521,6 +17067,9 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "getJobStatus" => {
         self.process_get_job_status(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "cancelJob" => {
+        self.process_cancel_job(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -16910,8 +17459,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17204,8 +17753,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_108);
+            let list_elem_110 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -17461,8 +18010,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_109);
+            let list_elem_111 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -17651,8 +18200,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = i_prot.read_bytes()?;
-            val.push(list_elem_110);
+            let list_elem_112 = i_prot.read_bytes()?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17786,8 +18335,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = i_prot.read_bytes()?;
-            val.push(list_elem_111);
+            let list_elem_113 = i_prot.read_bytes()?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17867,8 +18416,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_114 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -19185,8 +19734,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_113);
+            let list_elem_115 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19544,8 +20093,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_114);
+            let list_elem_116 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -19625,8 +20174,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_115);
+            let list_elem_117 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20483,8 +21032,8 @@ impl HQueueServicePublishNamedManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_116);
+            let list_elem_118 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_118);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -20493,8 +21042,8 @@ impl HQueueServicePublishNamedManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TNaming> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = TNaming::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_117);
+            let list_elem_119 = TNaming::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -20583,8 +21132,8 @@ impl HQueueServicePublishNamedManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_118 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_118);
+            let list_elem_120 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20898,8 +21447,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_119 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_119);
+            let list_elem_121 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_121);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21055,8 +21604,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_120 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_120);
+            let list_elem_122 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_122);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21248,6 +21797,153 @@ impl HQueueServiceGetJobStatusResult {
 }
 
 //
+// HQueueServiceCancelJobArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCancelJobArgs {
+  queue_name: Text,
+  job_i_d: String,
+  subscriber: Text,
+}
+
+impl HQueueServiceCancelJobArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelJobArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceCancelJobArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceCancelJobArgs.job_i_d", &f_2)?;
+    verify_required_field_exists("HQueueServiceCancelJobArgs.subscriber", &f_3)?;
+    let ret = HQueueServiceCancelJobArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      job_i_d: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("cancelJob_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("jobID", TType::String, 2))?;
+    o_prot.write_string(&self.job_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 3))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceCancelJobResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCancelJobResult {
+  result_value: Option<TJobChange>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceCancelJobResult {
+  fn ok_or(self) -> thrift::Result<TJobChange> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceCancelJob"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelJobResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TJobChange> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TJobChange::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceCancelJobResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceCancelJobResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueAdminService service client
 //
 
@@ -21371,6 +22067,17 @@ pub trait THQueueAdminServiceSyncClient {
   /// Cancels the delayed puts whose messages are all selected, other than schedules. It returns after a few seconds: repeat it while the
   /// result has a cursor. The first cursor is empty. An empty key requires a topic. With dryRun nothing is changed.
   fn cancel_delayed_jobs(&mut self, queue_name: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TCancelledJobs>;
+  /// Runs a scheduled or retrying job now, or gives a dead one new attempts. An empty subscriber means tasks. The request is stored when the
+  /// call returns, and needs no worker. It is applied, and changes nothing, if the job is queued or running.
+  fn retry_job(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange>;
+  /// Cancels the selected jobs that are unfinished now. Running jobs may finish, but are not retried. Scheduled jobs are cancelled only for
+  /// the subscriber tasks. The first cursor is empty. An empty key requires a topic. With dryRun the jobs are only counted.
+  fn cancel_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TChangedJobs>;
+  /// Like retryJob for the selected jobs that are dead or retrying. The other arguments are those of cancelJobs.
+  fn retry_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TChangedJobs>;
+  /// Searches for about a second for up to `limit` jobs in one state, which is any state of TJobStatus but unknown. The selector may be empty.
+  /// Dead, succeeded and skipped jobs are listed newest first, and the others oldest first. The first cursor is empty.
+  fn list_jobs_by_state(&mut self, queue_name: Text, subscriber: Text, state: String, selector: TJobSelector, cursor: String, limit: i32) -> thrift::Result<TJobPage>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -22963,6 +23670,114 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn retry_job(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("retryJob", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceRetryJobArgs { queue_name, job_i_d, subscriber };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("retryJob", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceRetryJobResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn cancel_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TChangedJobs> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("cancelJobs", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceCancelJobsArgs { queue_name, subscriber, selector, cursor, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("cancelJobs", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceCancelJobsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn retry_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TChangedJobs> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("retryJobs", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceRetryJobsArgs { queue_name, subscriber, selector, cursor, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("retryJobs", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceRetryJobsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn list_jobs_by_state(&mut self, queue_name: Text, subscriber: Text, state: String, selector: TJobSelector, cursor: String, limit: i32) -> thrift::Result<TJobPage> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("listJobsByState", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceListJobsByStateArgs { queue_name, subscriber, state, selector, cursor, limit };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("listJobsByState", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceListJobsByStateResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -23089,6 +23904,17 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Cancels the delayed puts whose messages are all selected, other than schedules. It returns after a few seconds: repeat it while the
   /// result has a cursor. The first cursor is empty. An empty key requires a topic. With dryRun nothing is changed.
   fn handle_cancel_delayed_jobs(&self, queue_name: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TCancelledJobs>;
+  /// Runs a scheduled or retrying job now, or gives a dead one new attempts. An empty subscriber means tasks. The request is stored when the
+  /// call returns, and needs no worker. It is applied, and changes nothing, if the job is queued or running.
+  fn handle_retry_job(&self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange>;
+  /// Cancels the selected jobs that are unfinished now. Running jobs may finish, but are not retried. Scheduled jobs are cancelled only for
+  /// the subscriber tasks. The first cursor is empty. An empty key requires a topic. With dryRun the jobs are only counted.
+  fn handle_cancel_jobs(&self, queue_name: Text, subscriber: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TChangedJobs>;
+  /// Like retryJob for the selected jobs that are dead or retrying. The other arguments are those of cancelJobs.
+  fn handle_retry_jobs(&self, queue_name: Text, subscriber: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> thrift::Result<TChangedJobs>;
+  /// Searches for about a second for up to `limit` jobs in one state, which is any state of TJobStatus but unknown. The selector may be empty.
+  /// Dead, succeeded and skipped jobs are listed newest first, and the others oldest first. The first cursor is empty.
+  fn handle_list_jobs_by_state(&self, queue_name: Text, subscriber: Text, state: String, selector: TJobSelector, cursor: String, limit: i32) -> thrift::Result<TJobPage>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -23274,6 +24100,18 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_cancel_delayed_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_cancel_delayed_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_retry_job(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_retry_job(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_cancel_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_cancel_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_retry_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_retry_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_list_jobs_by_state(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_list_jobs_by_state(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -26760,6 +27598,246 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_retry_job<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceRetryJobArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_retry_job(args.queue_name, args.job_i_d, args.subscriber) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("retryJob", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceRetryJobResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceRetryJobResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("retryJob", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("retryJob", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("retryJob", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("retryJob", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_cancel_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceCancelJobsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_cancel_jobs(args.queue_name, args.subscriber, args.selector, args.cursor, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("cancelJobs", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceCancelJobsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceCancelJobsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("cancelJobs", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("cancelJobs", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("cancelJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("cancelJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_retry_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceRetryJobsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_retry_jobs(args.queue_name, args.subscriber, args.selector, args.cursor, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("retryJobs", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceRetryJobsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceRetryJobsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("retryJobs", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("retryJobs", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("retryJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("retryJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_list_jobs_by_state<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceListJobsByStateArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_list_jobs_by_state(args.queue_name, args.subscriber, args.state, args.selector, args.cursor, args.limit) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("listJobsByState", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceListJobsByStateResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceListJobsByStateResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("listJobsByState", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("listJobsByState", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("listJobsByState", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("listJobsByState", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -26940,6 +28018,18 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "cancelDelayedJobs" => {
         self.process_cancel_delayed_jobs(message_ident.sequence_number, i_prot, o_prot)
       },
+      "retryJob" => {
+        self.process_retry_job(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "cancelJobs" => {
+        self.process_cancel_jobs(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "retryJobs" => {
+        self.process_retry_jobs(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "listJobsByState" => {
+        self.process_list_jobs_by_state(message_ident.sequence_number, i_prot, o_prot)
+      },
       method => {
         Err(
           thrift::Error::Application(
@@ -27045,8 +28135,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_121 = i_prot.read_string()?;
-            val.push(list_elem_121);
+            let list_elem_123 = i_prot.read_string()?;
+            val.push(list_elem_123);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27168,8 +28258,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_122 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_122);
+            let list_elem_124 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_124);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28020,9 +29110,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_123 = i_prot.read_string()?;
-            let map_val_124 = i_prot.read_string()?;
-            val.insert(map_key_123, map_val_124);
+            let map_key_125 = i_prot.read_string()?;
+            let map_val_126 = i_prot.read_string()?;
+            val.insert(map_key_125, map_val_126);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -28394,8 +29484,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_125 = i_prot.read_i16()?;
-            val.push(list_elem_125);
+            let list_elem_127 = i_prot.read_i16()?;
+            val.push(list_elem_127);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -28535,8 +29625,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_126 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_126);
+            let list_elem_128 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_128);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -28692,8 +29782,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_127 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_127);
+            let list_elem_129 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_129);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -29061,8 +30151,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_128 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_128);
+            let list_elem_130 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_130);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29924,8 +31014,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_129 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_129);
+            let list_elem_131 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_131);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -30285,8 +31375,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_130 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_130);
+            let list_elem_132 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_132);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -30546,8 +31636,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_131 = i_prot.read_string()?;
-            val.push(list_elem_131);
+            let list_elem_133 = i_prot.read_string()?;
+            val.push(list_elem_133);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31167,8 +32257,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_132 = i_prot.read_i16()?;
-            val.push(list_elem_132);
+            let list_elem_134 = i_prot.read_i16()?;
+            val.push(list_elem_134);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -31636,8 +32726,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_133 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_133);
+            let list_elem_135 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_135);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -31971,8 +33061,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_134 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_134);
+            let list_elem_136 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_136);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -32057,8 +33147,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_135 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_135);
+            let list_elem_137 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_137);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -32996,8 +34086,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_136 = i_prot.read_i16()?;
-            val.push(list_elem_136);
+            let list_elem_138 = i_prot.read_i16()?;
+            val.push(list_elem_138);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -33325,8 +34415,8 @@ impl HQueueAdminServicePauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_137 = i_prot.read_bytes()?;
-            val.push(list_elem_137);
+            let list_elem_139 = i_prot.read_bytes()?;
+            val.push(list_elem_139);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -33461,8 +34551,8 @@ impl HQueueAdminServiceUnpauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_138 = i_prot.read_bytes()?;
-            val.push(list_elem_138);
+            let list_elem_140 = i_prot.read_bytes()?;
+            val.push(list_elem_140);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -34978,6 +36068,671 @@ impl HQueueAdminServiceCancelDelayedJobsResult {
   }
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceCancelDelayedJobsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceRetryJobArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceRetryJobArgs {
+  queue_name: Text,
+  job_i_d: String,
+  subscriber: Text,
+}
+
+impl HQueueAdminServiceRetryJobArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceRetryJobArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceRetryJobArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceRetryJobArgs.job_i_d", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceRetryJobArgs.subscriber", &f_3)?;
+    let ret = HQueueAdminServiceRetryJobArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      job_i_d: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("retryJob_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("jobID", TType::String, 2))?;
+    o_prot.write_string(&self.job_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 3))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceRetryJobResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceRetryJobResult {
+  result_value: Option<TJobChange>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceRetryJobResult {
+  fn ok_or(self) -> thrift::Result<TJobChange> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceRetryJob"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceRetryJobResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TJobChange> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TJobChange::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceRetryJobResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceRetryJobResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceCancelJobsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceCancelJobsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  selector: TJobSelector,
+  cursor: String,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceCancelJobsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceCancelJobsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<TJobSelector> = None;
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TJobSelector::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_bool()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceCancelJobsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceCancelJobsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceCancelJobsArgs.selector", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceCancelJobsArgs.cursor", &f_4)?;
+    verify_required_field_exists("HQueueAdminServiceCancelJobsArgs.dry_run", &f_5)?;
+    let ret = HQueueAdminServiceCancelJobsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      selector: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      cursor: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_5.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("cancelJobs_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("selector", TType::Struct, 3))?;
+    self.selector.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 4))?;
+    o_prot.write_string(&self.cursor)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 5))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceCancelJobsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceCancelJobsResult {
+  result_value: Option<TChangedJobs>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceCancelJobsResult {
+  fn ok_or(self) -> thrift::Result<TChangedJobs> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceCancelJobs"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceCancelJobsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TChangedJobs> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TChangedJobs::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceCancelJobsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceCancelJobsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceRetryJobsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceRetryJobsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  selector: TJobSelector,
+  cursor: String,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceRetryJobsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceRetryJobsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<TJobSelector> = None;
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TJobSelector::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_bool()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceRetryJobsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceRetryJobsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceRetryJobsArgs.selector", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceRetryJobsArgs.cursor", &f_4)?;
+    verify_required_field_exists("HQueueAdminServiceRetryJobsArgs.dry_run", &f_5)?;
+    let ret = HQueueAdminServiceRetryJobsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      selector: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      cursor: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_5.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("retryJobs_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("selector", TType::Struct, 3))?;
+    self.selector.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 4))?;
+    o_prot.write_string(&self.cursor)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 5))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceRetryJobsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceRetryJobsResult {
+  result_value: Option<TChangedJobs>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceRetryJobsResult {
+  fn ok_or(self) -> thrift::Result<TChangedJobs> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceRetryJobs"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceRetryJobsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TChangedJobs> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TChangedJobs::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceRetryJobsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceRetryJobsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceListJobsByStateArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceListJobsByStateArgs {
+  queue_name: Text,
+  subscriber: Text,
+  state: String,
+  selector: TJobSelector,
+  cursor: String,
+  limit: i32,
+}
+
+impl HQueueAdminServiceListJobsByStateArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListJobsByStateArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<TJobSelector> = None;
+    let mut f_5: Option<String> = None;
+    let mut f_6: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = TJobSelector::read_from_in_protocol(i_prot)?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_string()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i32()?;
+          f_6 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceListJobsByStateArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceListJobsByStateArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceListJobsByStateArgs.state", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceListJobsByStateArgs.selector", &f_4)?;
+    verify_required_field_exists("HQueueAdminServiceListJobsByStateArgs.cursor", &f_5)?;
+    verify_required_field_exists("HQueueAdminServiceListJobsByStateArgs.limit", &f_6)?;
+    let ret = HQueueAdminServiceListJobsByStateArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      state: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      selector: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      cursor: f_5.expect("auto-generated code should have checked for presence of required fields"),
+      limit: f_6.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("listJobsByState_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("state", TType::String, 3))?;
+    o_prot.write_string(&self.state)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("selector", TType::Struct, 4))?;
+    self.selector.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 5))?;
+    o_prot.write_string(&self.cursor)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("limit", TType::I32, 6))?;
+    o_prot.write_i32(self.limit)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceListJobsByStateResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceListJobsByStateResult {
+  result_value: Option<TJobPage>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceListJobsByStateResult {
+  fn ok_or(self) -> thrift::Result<TJobPage> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceListJobsByState"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListJobsByStateResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TJobPage> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TJobPage::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceListJobsByStateResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceListJobsByStateResult");
     o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.result_value {
       o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
@@ -37415,8 +39170,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_139 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_139);
+            let list_elem_141 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_141);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -37653,8 +39408,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_140 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_140);
+            let list_elem_142 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_142);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -37740,8 +39495,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_141 = i_prot.read_i16()?;
-            val.push(list_elem_141);
+            let list_elem_143 = i_prot.read_i16()?;
+            val.push(list_elem_143);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -37831,8 +39586,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_142 = i_prot.read_i16()?;
-            val.push(list_elem_142);
+            let list_elem_144 = i_prot.read_i16()?;
+            val.push(list_elem_144);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -37916,8 +39671,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_143 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_143);
+            let list_elem_145 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_145);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

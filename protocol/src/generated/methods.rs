@@ -38,6 +38,7 @@ methods! {
     FindNamed = "findNamed" FindNamedArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>, 4: with_message: bool) -> Vec<TDelayedPut>;
     ListSchedules = "listSchedules" ListSchedulesArgs(1: queue_name: Vec<u8>, 2: after_handle: String, 3: limit: i32) -> Vec<TDelayedPut>;
     GetJobStatus = "getJobStatus" GetJobStatusArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobStatus;
+    CancelJob = "cancelJob" CancelJobArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobChange;
     CreateQueue = "createQueue" CreateQueueArgs(1: spec: TQueueSpec) -> Vec<String>;
     ListQueues = "listQueues" ListQueuesArgs() -> Vec<TQueueDescription>;
     DescribeQueue = "describeQueue" DescribeQueueArgs(1: queue_name: Vec<u8>) -> TQueueDescription;
@@ -96,6 +97,10 @@ methods! {
     ResumeJobs = "resumeJobs" ResumeJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector) -> TEndedWaits;
     SelectDelayed = "selectDelayed" SelectDelayedArgs(1: queue_name: Vec<u8>, 2: selector: TJobSelector, 3: only_schedules: bool, 4: cursor: String, 5: limit: i32) -> TDelayedPage;
     CancelDelayedJobs = "cancelDelayedJobs" CancelDelayedJobsArgs(1: queue_name: Vec<u8>, 2: selector: TJobSelector, 3: cursor: String, 4: dry_run: bool) -> TCancelledJobs;
+    RetryJob = "retryJob" RetryJobArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobChange;
+    CancelJobs = "cancelJobs" CancelJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector, 4: cursor: String, 5: dry_run: bool) -> TChangedJobs;
+    RetryJobs = "retryJobs" RetryJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector, 4: cursor: String, 5: dry_run: bool) -> TChangedJobs;
+    ListJobsByState = "listJobsByState" ListJobsByStateArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: state: String, 4: selector: TJobSelector, 5: cursor: String, 6: limit: i32) -> TJobPage;
     AddDeadLetter = "addDeadLetter" AddDeadLetterArgs(1: queue_name: Vec<u8>, 2: letter: TMessage) -> ();
     Redeliver = "redeliver" RedeliverArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: messages: Vec<TMessage>) -> i32;
     FindDeadLetters = "findDeadLetters" FindDeadLettersArgs(1: queue_name: Vec<u8>, 2: partition: i16, 3: id: TMessageID) -> Vec<TKeptLetter>;

@@ -80,6 +80,10 @@ export const JOB_STATUS_FINISHED_AT_MS = 8;
 export const JOB_STATUS_DUE_AT_MS = 9;
 export const JOB_STATUS_SUBSCRIBER = 10;
 
+// TJobChange
+export const JOB_CHANGE_APPLIED = 1;
+export const JOB_CHANGE_STATUS = 2;
+
 // TDelayedPut
 export const DELAYED_PUT_HANDLE = 1;
 export const DELAYED_PUT_PARTITION_ID = 2;
@@ -392,6 +396,23 @@ export const JOBS_MATCHING_EXACT = 9;
 export const JOB_SELECTOR_TOPIC = 1;
 export const JOB_SELECTOR_KEY = 2;
 
+// TChangedJobs
+export const CHANGED_JOBS_JOBS = 1;
+export const CHANGED_JOBS_EXACT = 2;
+export const CHANGED_JOBS_CURSOR = 3;
+export const CHANGED_JOBS_SET_ASIDE = 4;
+
+// TListedJob
+export const LISTED_JOB_STATUS = 1;
+export const LISTED_JOB_TASK = 2;
+export const LISTED_JOB_KEY = 3;
+export const LISTED_JOB_ARGUMENTS = 4;
+
+// TJobPage
+export const JOB_PAGE_JOBS = 1;
+export const JOB_PAGE_CURSOR = 2;
+export const JOB_PAGE_WARNINGS = 3;
+
 // TSkippedJobs
 export const SKIPPED_JOBS_MESSAGES = 1;
 export const SKIPPED_JOBS_REMAINING = 2;
@@ -650,6 +671,8 @@ export const KEPT_LETTER_SUBSCRIBER = 1;
 export const KEPT_LETTER_ID = 2;
 export const KEPT_LETTER_ATTEMPTS = 3;
 export const KEPT_LETTER_ERROR = 4;
+export const KEPT_LETTER_RETRY_DUE_AT_MS = 5;
+export const KEPT_LETTER_RETRY_ATTEMPTS = 6;
 
 // TOffered
 export const OFFERED_ACCEPTED = 1;
@@ -798,6 +821,11 @@ export const LIST_SCHEDULES_ARGS_LIMIT = 3;
 export const GET_JOB_STATUS_ARGS_QUEUE_NAME = 1;
 export const GET_JOB_STATUS_ARGS_JOB_ID = 2;
 export const GET_JOB_STATUS_ARGS_SUBSCRIBER = 3;
+
+// The arguments of cancelJob
+export const CANCEL_JOB_ARGS_QUEUE_NAME = 1;
+export const CANCEL_JOB_ARGS_JOB_ID = 2;
+export const CANCEL_JOB_ARGS_SUBSCRIBER = 3;
 
 // The arguments of createQueue
 export const CREATE_QUEUE_ARGS_SPEC = 1;
@@ -1051,6 +1079,33 @@ export const CANCEL_DELAYED_JOBS_ARGS_QUEUE_NAME = 1;
 export const CANCEL_DELAYED_JOBS_ARGS_SELECTOR = 2;
 export const CANCEL_DELAYED_JOBS_ARGS_CURSOR = 3;
 export const CANCEL_DELAYED_JOBS_ARGS_DRY_RUN = 4;
+
+// The arguments of retryJob
+export const RETRY_JOB_ARGS_QUEUE_NAME = 1;
+export const RETRY_JOB_ARGS_JOB_ID = 2;
+export const RETRY_JOB_ARGS_SUBSCRIBER = 3;
+
+// The arguments of cancelJobs
+export const CANCEL_JOBS_ARGS_QUEUE_NAME = 1;
+export const CANCEL_JOBS_ARGS_SUBSCRIBER = 2;
+export const CANCEL_JOBS_ARGS_SELECTOR = 3;
+export const CANCEL_JOBS_ARGS_CURSOR = 4;
+export const CANCEL_JOBS_ARGS_DRY_RUN = 5;
+
+// The arguments of retryJobs
+export const RETRY_JOBS_ARGS_QUEUE_NAME = 1;
+export const RETRY_JOBS_ARGS_SUBSCRIBER = 2;
+export const RETRY_JOBS_ARGS_SELECTOR = 3;
+export const RETRY_JOBS_ARGS_CURSOR = 4;
+export const RETRY_JOBS_ARGS_DRY_RUN = 5;
+
+// The arguments of listJobsByState
+export const LIST_JOBS_BY_STATE_ARGS_QUEUE_NAME = 1;
+export const LIST_JOBS_BY_STATE_ARGS_SUBSCRIBER = 2;
+export const LIST_JOBS_BY_STATE_ARGS_STATE = 3;
+export const LIST_JOBS_BY_STATE_ARGS_SELECTOR = 4;
+export const LIST_JOBS_BY_STATE_ARGS_CURSOR = 5;
+export const LIST_JOBS_BY_STATE_ARGS_LIMIT = 6;
 
 // The arguments of addDeadLetter
 export const ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;

@@ -103,6 +103,12 @@ const (
 	JobStatusSubscriber   = 10
 )
 
+// TJobChange
+const (
+	JobChangeApplied = 1
+	JobChangeStatus  = 2
+)
+
 // TDelayedPut
 const (
 	DelayedPutHandle      = 1
@@ -477,6 +483,29 @@ const (
 	JobSelectorKey   = 2
 )
 
+// TChangedJobs
+const (
+	ChangedJobsJobs     = 1
+	ChangedJobsExact    = 2
+	ChangedJobsCursor   = 3
+	ChangedJobsSetAside = 4
+)
+
+// TListedJob
+const (
+	ListedJobStatus    = 1
+	ListedJobTask      = 2
+	ListedJobKey       = 3
+	ListedJobArguments = 4
+)
+
+// TJobPage
+const (
+	JobPageJobs     = 1
+	JobPageCursor   = 2
+	JobPageWarnings = 3
+)
+
 // TSkippedJobs
 const (
 	SkippedJobsMessages     = 1
@@ -790,10 +819,12 @@ const (
 
 // TKeptLetter
 const (
-	KeptLetterSubscriber = 1
-	KeptLetterID         = 2
-	KeptLetterAttempts   = 3
-	KeptLetterError      = 4
+	KeptLetterSubscriber    = 1
+	KeptLetterID            = 2
+	KeptLetterAttempts      = 3
+	KeptLetterError         = 4
+	KeptLetterRetryDueAtMs  = 5
+	KeptLetterRetryAttempts = 6
 )
 
 // TOffered
@@ -1010,6 +1041,13 @@ const (
 	GetJobStatusArgsQueueName  = 1
 	GetJobStatusArgsJobID      = 2
 	GetJobStatusArgsSubscriber = 3
+)
+
+// The arguments of cancelJob
+const (
+	CancelJobArgsQueueName  = 1
+	CancelJobArgsJobID      = 2
+	CancelJobArgsSubscriber = 3
 )
 
 // The arguments of createQueue
@@ -1369,6 +1407,41 @@ const (
 	CancelDelayedJobsArgsSelector  = 2
 	CancelDelayedJobsArgsCursor    = 3
 	CancelDelayedJobsArgsDryRun    = 4
+)
+
+// The arguments of retryJob
+const (
+	RetryJobArgsQueueName  = 1
+	RetryJobArgsJobID      = 2
+	RetryJobArgsSubscriber = 3
+)
+
+// The arguments of cancelJobs
+const (
+	CancelJobsArgsQueueName  = 1
+	CancelJobsArgsSubscriber = 2
+	CancelJobsArgsSelector   = 3
+	CancelJobsArgsCursor     = 4
+	CancelJobsArgsDryRun     = 5
+)
+
+// The arguments of retryJobs
+const (
+	RetryJobsArgsQueueName  = 1
+	RetryJobsArgsSubscriber = 2
+	RetryJobsArgsSelector   = 3
+	RetryJobsArgsCursor     = 4
+	RetryJobsArgsDryRun     = 5
+)
+
+// The arguments of listJobsByState
+const (
+	ListJobsByStateArgsQueueName  = 1
+	ListJobsByStateArgsSubscriber = 2
+	ListJobsByStateArgsState      = 3
+	ListJobsByStateArgsSelector   = 4
+	ListJobsByStateArgsCursor     = 5
+	ListJobsByStateArgsLimit      = 6
 )
 
 // The arguments of addDeadLetter

@@ -84,6 +84,10 @@ final class FieldIds {
   static final int JOB_STATUS_DUE_AT_MS = 9;
   static final int JOB_STATUS_SUBSCRIBER = 10;
 
+  // TJobChange
+  static final int JOB_CHANGE_APPLIED = 1;
+  static final int JOB_CHANGE_STATUS = 2;
+
   // TDelayedPut
   static final int DELAYED_PUT_HANDLE = 1;
   static final int DELAYED_PUT_PARTITION_ID = 2;
@@ -396,6 +400,23 @@ final class FieldIds {
   static final int JOB_SELECTOR_TOPIC = 1;
   static final int JOB_SELECTOR_KEY = 2;
 
+  // TChangedJobs
+  static final int CHANGED_JOBS_JOBS = 1;
+  static final int CHANGED_JOBS_EXACT = 2;
+  static final int CHANGED_JOBS_CURSOR = 3;
+  static final int CHANGED_JOBS_SET_ASIDE = 4;
+
+  // TListedJob
+  static final int LISTED_JOB_STATUS = 1;
+  static final int LISTED_JOB_TASK = 2;
+  static final int LISTED_JOB_KEY = 3;
+  static final int LISTED_JOB_ARGUMENTS = 4;
+
+  // TJobPage
+  static final int JOB_PAGE_JOBS = 1;
+  static final int JOB_PAGE_CURSOR = 2;
+  static final int JOB_PAGE_WARNINGS = 3;
+
   // TSkippedJobs
   static final int SKIPPED_JOBS_MESSAGES = 1;
   static final int SKIPPED_JOBS_REMAINING = 2;
@@ -654,6 +675,8 @@ final class FieldIds {
   static final int KEPT_LETTER_ID = 2;
   static final int KEPT_LETTER_ATTEMPTS = 3;
   static final int KEPT_LETTER_ERROR = 4;
+  static final int KEPT_LETTER_RETRY_DUE_AT_MS = 5;
+  static final int KEPT_LETTER_RETRY_ATTEMPTS = 6;
 
   // TOffered
   static final int OFFERED_ACCEPTED = 1;
@@ -802,6 +825,11 @@ final class FieldIds {
   static final int GET_JOB_STATUS_ARGS_QUEUE_NAME = 1;
   static final int GET_JOB_STATUS_ARGS_JOB_ID = 2;
   static final int GET_JOB_STATUS_ARGS_SUBSCRIBER = 3;
+
+  // The arguments of cancelJob
+  static final int CANCEL_JOB_ARGS_QUEUE_NAME = 1;
+  static final int CANCEL_JOB_ARGS_JOB_ID = 2;
+  static final int CANCEL_JOB_ARGS_SUBSCRIBER = 3;
 
   // The arguments of createQueue
   static final int CREATE_QUEUE_ARGS_SPEC = 1;
@@ -1055,6 +1083,33 @@ final class FieldIds {
   static final int CANCEL_DELAYED_JOBS_ARGS_SELECTOR = 2;
   static final int CANCEL_DELAYED_JOBS_ARGS_CURSOR = 3;
   static final int CANCEL_DELAYED_JOBS_ARGS_DRY_RUN = 4;
+
+  // The arguments of retryJob
+  static final int RETRY_JOB_ARGS_QUEUE_NAME = 1;
+  static final int RETRY_JOB_ARGS_JOB_ID = 2;
+  static final int RETRY_JOB_ARGS_SUBSCRIBER = 3;
+
+  // The arguments of cancelJobs
+  static final int CANCEL_JOBS_ARGS_QUEUE_NAME = 1;
+  static final int CANCEL_JOBS_ARGS_SUBSCRIBER = 2;
+  static final int CANCEL_JOBS_ARGS_SELECTOR = 3;
+  static final int CANCEL_JOBS_ARGS_CURSOR = 4;
+  static final int CANCEL_JOBS_ARGS_DRY_RUN = 5;
+
+  // The arguments of retryJobs
+  static final int RETRY_JOBS_ARGS_QUEUE_NAME = 1;
+  static final int RETRY_JOBS_ARGS_SUBSCRIBER = 2;
+  static final int RETRY_JOBS_ARGS_SELECTOR = 3;
+  static final int RETRY_JOBS_ARGS_CURSOR = 4;
+  static final int RETRY_JOBS_ARGS_DRY_RUN = 5;
+
+  // The arguments of listJobsByState
+  static final int LIST_JOBS_BY_STATE_ARGS_QUEUE_NAME = 1;
+  static final int LIST_JOBS_BY_STATE_ARGS_SUBSCRIBER = 2;
+  static final int LIST_JOBS_BY_STATE_ARGS_STATE = 3;
+  static final int LIST_JOBS_BY_STATE_ARGS_SELECTOR = 4;
+  static final int LIST_JOBS_BY_STATE_ARGS_CURSOR = 5;
+  static final int LIST_JOBS_BY_STATE_ARGS_LIMIT = 6;
 
   // The arguments of addDeadLetter
   static final int ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;
