@@ -51,6 +51,10 @@ samples! {
     Vec<TBackupPart> = vec![TBackupPart::new("a/b".to_owned(), 9, 7, vec![0, 255])];
     TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10, b"mail".to_vec(), None);
     TJobStatus = TJobStatus { attempts: Some(2), ..Default::default() };
+    TJobChange = TJobChange::new(true, TJobStatus::sample());
+    TChangedJobs = TChangedJobs::new(3, true, "h".to_owned(), 1);
+    TListedJob = TListedJob::new(TJobStatus::sample(), b"mail".to_vec(), Vec::new(), vec![0, 255]);
+    TJobPage = TJobPage::new(vec![TListedJob::sample()], "h".to_owned(), vec!["down".to_owned()]);
     TJobs = TJobs::new(vec![TJob::default()], Vec::new(), true, false, vec!["down".to_owned()], Vec::new(), false, 7, true);
     TJobSelector = TJobSelector::new(b"mail".to_vec(), Vec::new());
     TSkippedJobs = TSkippedJobs::new(3, 2, true, 1, false);
@@ -203,6 +207,7 @@ same_bytes! {
         ListSchedulesArgs(queue_name: Text, after_handle: String, limit: i32) -> Vec<TDelayedPut>;
     GetJobStatus get_job_status handle_get_job_status
         GetJobStatusArgs(queue_name: Text, job_id: String, subscriber: Text) -> TJobStatus;
+    CancelJob cancel_job handle_cancel_job CancelJobArgs(queue_name: Text, job_id: String, subscriber: Text) -> TJobChange;
     CommitFetched commit_fetched handle_commit_fetched
         CommitFetchedArgs(queue_name: Text, subscriber: Text, partition: i16, next_id: TMessageID, committed_id: TMessageID) -> bool;
     PublishMany publish_many handle_publish_many
@@ -306,6 +311,15 @@ same_bytes! {
         SelectDelayedArgs(queue_name: Text, selector: TJobSelector, only_schedules: bool, cursor: String, limit: i32) -> TDelayedPage;
     CancelDelayedJobs cancel_delayed_jobs handle_cancel_delayed_jobs
         CancelDelayedJobsArgs(queue_name: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> TCancelledJobs;
+    RetryJob retry_job handle_retry_job RetryJobArgs(queue_name: Text, job_id: String, subscriber: Text) -> TJobChange;
+    CancelJobs cancel_jobs handle_cancel_jobs
+        CancelJobsArgs(queue_name: Text, subscriber: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> TChangedJobs;
+    RetryJobs retry_jobs handle_retry_jobs
+        RetryJobsArgs(queue_name: Text, subscriber: Text, selector: TJobSelector, cursor: String, dry_run: bool) -> TChangedJobs;
+    ListJobsByState list_jobs_by_state handle_list_jobs_by_state
+        ListJobsByStateArgs(
+            queue_name: Text, subscriber: Text, state: String, selector: TJobSelector, cursor: String, limit: i32
+        ) -> TJobPage;
 }
 
 same_bytes! {
