@@ -17,6 +17,8 @@
 //! | Calls that outlast a handover | 1 per worker with such calls, on the former owner and on the next |
 //! | Writers of the history | Up to 2 per queue with unstored entries: one for deliveries, and one for delayed puts |
 //! | Dead-letter writer | 1 per worker with letters to store |
+//! | Sweeps of skipped and cancelled jobs | Up to 2 per worker with such jobs |
+//! | Driver of retries | 1 per subscriber with pending letters, and 1 that starts them |
 //! | Delayed-message `Worker` | 1 per partition with pending puts |
 //! | Probe of a lock in PostgreSQL | 1 per locked queue |
 //! | Outbox relay | 1 per outbox, and 1 per queue with a batch in flight |

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
 
-use crate::pushes::{Lineages, format_held, parse_held, parse_jobs};
+use crate::pushes::{Lineages, format_held, parse_held, parse_jobs, parse_relative};
 use crate::record::from_json;
 use crate::skip::{PendingSkip, SkipFields};
 use crate::{Checkpoint, Selection};
@@ -62,6 +62,10 @@ pub struct Progress {
     /// Messages that have run ahead of an unfinished one, and have to run again after it.
     pub ahead: Vec<MessageId>,
     pub skips: Vec<PendingSkip>,
+    /// Cancelled messages whose ending a restart might not know, in ascending order. They are not sent.
+    pub cancelled: Vec<MessageId>,
+    /// The same for the messages of these selections, which leave no dead letters.
+    pub cancels: Vec<PendingSkip>,
 }
 
 /// The epoch of the pushes to workers.
@@ -165,6 +169,10 @@ struct Fields {
     ahead: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     skips: Vec<SkipFields>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    cancelled: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    cancels: Vec<SkipFields>,
 }
 
 impl Fields {
@@ -241,6 +249,8 @@ impl Progress {
                 started_to: self.started_to.map(|id| id.to_string()),
                 ahead: join(self.ahead.iter().map(MessageId::to_string)),
                 skips: self.skips.iter().map(SkipFields::new).collect(),
+                cancelled: format_held(&self.cancelled),
+                cancels: self.cancels.iter().map(SkipFields::new).collect(),
                 finished: self.first(ranges, checkpoint.id),
             };
             let payload = checkpoint.to_payload_with(fields);
@@ -273,6 +283,8 @@ impl Progress {
             discards: fields.discarded.unwrap_or_default(),
             replayed: fields.replayed,
             skips: fields.skips.iter().filter_map(SkipFields::parse).collect(),
+            cancelled: parse_relative(&fields.cancelled).unwrap_or_default(),
+            cancels: fields.cancels.iter().filter_map(SkipFields::parse).collect(),
             selected: fields.selected.filter(Selection::is_valid),
             started_to: fields.started_to.and_then(|id| id.parse().ok()),
             ahead: fields.ahead.split_whitespace().filter_map(|id| id.parse().ok()).collect(),
@@ -295,6 +307,13 @@ impl Progress {
             former_calls: fields.calls.map(|calls| calls.token_at(checkpoint).unwrap_or(0)),
             ..Self::from_payload(payload, checkpoint.id)
         }
+    }
+
+    /// The highest id that a skip or a cancellation covers. A new message with this id or a lower one could be discarded.
+    #[must_use]
+    pub fn last_discarded(&self) -> Option<MessageId> {
+        let selections = self.skips.iter().chain(&self.cancels).map(|selection| selection.to);
+        selections.chain(self.cancelled.iter().copied()).max()
     }
 
     fn first(&self, count: usize, after: MessageId) -> Option<Finished> {

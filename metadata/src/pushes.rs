@@ -41,13 +41,18 @@ pub(crate) fn format_held(ids: &[MessageId]) -> String {
 }
 
 pub(crate) fn parse_held(worker: &str, ids: &str) -> Option<(u64, Vec<MessageId>)> {
-    let (worker, mut ids) = parse_jobs(worker, ids)?;
+    Some((u64::from_str_radix(worker, 16).ok()?, parse_relative(ids)?))
+}
+
+/// Reads what [`format_held`] has written.
+pub(crate) fn parse_relative(ids: &str) -> Option<Vec<MessageId>> {
+    let mut ids: Vec<MessageId> = ids.split_whitespace().map(|id| id.parse().ok()).collect::<Option<_>>()?;
     let mut base = 0;
     for id in &mut ids {
         id.timestamp = id.timestamp.checked_add(base)?;
         base = id.timestamp;
     }
-    Some((worker, ids))
+    Some(ids)
 }
 
 #[cfg(test)]

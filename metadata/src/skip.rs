@@ -61,6 +61,17 @@ mod tests {
     }
 
     #[test]
+    fn cancellations_are_stored_apart_from_skips() {
+        let cancelled = vec![MessageId::new(5, 0), MessageId::new(9, 2)];
+        let cancels = vec![PendingSkip::new(None, Some(1), MessageId::new(7, 1))];
+        let progress = Progress { cancelled, cancels, ..Progress::default() };
+        let (payload, _) = progress.to_payload(Checkpoint::at(MessageId::MIN), usize::MAX);
+        assert!(payload.ends_with(br#""cancelled":"5:0 4:2","cancels":[{"key":"1","to":"7:1"}]}"#));
+        assert_eq!(Progress::from_payload(&payload, MessageId::MIN), progress);
+        assert_eq!(progress.last_discarded(), Some(MessageId::new(9, 2)));
+    }
+
+    #[test]
     fn an_invalid_skip_matches_nothing() {
         let payload = br#"{"workers":true,"skips":[{"topic":"x","key":"1","to":"7:1"},{"to":"7:1"},{"topic":"1"}]}"#;
         assert_eq!(Progress::from_payload(payload, MessageId::MIN), Progress { has_workers: true, ..Progress::default() });

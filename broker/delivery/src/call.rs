@@ -112,6 +112,8 @@ pub struct Request {
     pub gaps: Vec<RangeInclusive<MessageId>>,
     /// Its messages are finished already, and are sent again by command.
     pub is_redelivery: bool,
+    /// It is such a call, and one of several attempts of a retry.
+    pub is_retry: bool,
     /// Its job is ahead of unfinished messages, which the call holds back. The job's result does not count.
     pub is_ahead: bool,
     /// One of its messages may have been started before. This errs towards true.

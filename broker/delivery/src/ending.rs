@@ -34,6 +34,7 @@ pub enum How {
     /// A new filter does not select them.
     Excluded,
     Stale(Stale, TopicId),
+    Cancelled(TopicId),
     /// They were consumed by a call that finishes nothing: a redelivery, or one that began before a seek.
     Repeated,
     /// Their call has ended without consuming any of them, so they have not ended.

@@ -18,6 +18,7 @@ use crate::fail::Letter;
 use crate::fail::skips::Swept;
 use crate::lanes::{Parallelism, Selection};
 use crate::record::{Census, Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
+use crate::redrive::RetryOffer;
 use crate::takeover::{Applied, ClaimEvent, HoldEvent, Recovery};
 use crate::tasks::{Recipient, Roster, TaskPolicy, TopicId};
 use crate::upkeep::Rows;
@@ -140,6 +141,8 @@ pub enum Event<'a> {
     DeadLettered(MessageId),
     /// One cannot be stored, because its message no longer exists.
     LetterMissed(MessageId),
+    /// One is not stored, because its message, which has this topic, is cancelled.
+    LetterCancelled(MessageId, TopicId),
     /// Dead letters cannot be stored at the moment, so later messages stop waiting for them.
     DeadLettersDelayed,
     /// The result of [`Action::RemoveLetters`].
@@ -150,6 +153,14 @@ pub enum Event<'a> {
         slice: StoredSlice,
         are_letters: bool,
         refusal: Option<&'a str>,
+    },
+    /// The same for one attempt of each of these dead letters, which are being retried.
+    RetriesOffered(&'a [RetryOffer]),
+    /// The retries of these messages were cancelled. Those that are in calls may still succeed. With `interrupts`, the caller cancels
+    /// those calls.
+    RetriesWithdrawn {
+        ids: &'a [MessageId],
+        interrupts: bool,
     },
     /// The offered messages that are not in a call are given up for this reason.
     OffersRefused(&'a str),
@@ -187,8 +198,14 @@ pub enum Event<'a> {
     Interrupt(&'a StoredMessage<'a>),
     /// None of these jobs is sent from now on. They become dead letters, which [`Demand::Sweep`] speeds up.
     SkipSelected(Selection),
-    /// A search has found no job that those selections still cover.
+    /// The same, but they end without dead letters.
+    CancelSelected(Selection),
+    /// A search has found no job that either kind of selection still covers.
     SkipsCompleted,
+    /// This job is not sent from now on, and ends without a dead letter unless a call in flight consumes it.
+    Cancel(MessageId),
+    /// These cancelled jobs had ended before the latest write of the record began, and have not been replayed since.
+    CancellationsRecorded(&'a [MessageId]),
     /// While this is on, even quiet lanes are evicted to make room for further messages.
     ReadToEnd(bool),
 }
@@ -219,7 +236,7 @@ pub enum Demand<'a> {
     Write { occasion: Occasion, subscriber: &'a str, wall_ms: i64 },
     /// Store up to this many dead letters. This gives [`Action::StoreLetters`].
     Letters(usize),
-    /// Condemn these skipped jobs, whose lanes have been [loaded](Rows::Holding). This gives [`Action::Swept`].
+    /// Condemn or end these skipped or cancelled jobs, whose lanes have been [loaded](Rows::Holding). This gives [`Action::Swept`].
     Sweep(&'a [StoredMessage<'a>]),
     /// Remove the letters that were redriven and accepted. This gives [`Action::RemoveLetters`].
     Removals,

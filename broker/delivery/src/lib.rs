@@ -46,6 +46,7 @@
 //!
 //! A redrive brings the letter back with [`Event::Offered`]. It takes steps 1 to 4 in a second set of lanes, which allows one attempt and
 //! does not affect the checkpoint (`redrive/mod.rs`). If it is accepted, [`Action::RemoveLetters`] takes it out of the dead-letter queue.
+//! A retry is a series of such offers, one for each attempt (`redrive/retries.rs`).
 //!
 //! # Phases
 //!
@@ -120,9 +121,11 @@ pub use event::{Action, Demand, Event, Losses, Need, Start};
 #[cfg(any(test, feature = "checks"))]
 pub use fail::FORGIVES_LAST_ATTEMPTS;
 pub use fail::skips::Swept;
-pub use fail::{AttemptLimit, FailureCause, FailureFacts, FailureOrigin, Grounds, Letter, MAX_OUTAGE_DELAY, Verdict, judge};
+pub use fail::{
+    AttemptLimit, FailureCause, FailureFacts, FailureOrigin, Grounds, Letter, MAX_OUTAGE_DELAY, SKIPPED, Verdict, judge,
+};
 #[cfg(any(test, feature = "checks"))]
-pub use lanes::MISCOUNTS_FAILURES;
+pub use lanes::{CANCELS_NEIGHBOURS, MISCOUNTS_FAILURES};
 pub use lanes::{LANE_BYTES, Parallelism, Selection};
 pub use machine::Delivery;
 pub use phase::{Change, Phase};
@@ -130,7 +133,7 @@ pub use record::{
     Census, Damaged, KeyPage, Listing, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of,
     token_of,
 };
-pub use redrive::{MAX_OFFERS, Unaccepted};
+pub use redrive::{MAX_OFFERS, Retry, RetryOffer, RetryProgress, Unaccepted};
 pub use report::{
     Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Running, Target,
     TaskLoad, Whereabouts, Workload,

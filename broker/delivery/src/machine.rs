@@ -85,7 +85,7 @@ impl Delivery {
         let phase = progress.record.map_or(Phase::Running, |token| Phase::Opening { token, change: None });
         let hold = Hold::new(&progress, checkpoint.id, last, fastrand::Rng::with_seed(!seed));
         let mut lanes = Lanes::new(rules, floor.mark());
-        *lanes.skips_mut() = Skips::new(&progress.skips);
+        *lanes.skips_mut() = Skips::new(&progress);
         let restored = if progress.topics == filter { Restored::new(progress) } else { None };
         Self {
             phase,
@@ -152,6 +152,10 @@ impl Delivery {
             Event::Completed { call, reply, error, time_left, task } => {
                 self.account.add_reply(&self.calls, call, reply);
                 self.hold.on_reply(&self.calls, call, reply);
+                let reply = match &mut self.redrives {
+                    Some(redrives) => redrives.judge_retry(&self.calls, call, reply, self.poison.for_task(&task).limit, &task),
+                    None => reply,
+                };
                 self.replies(call).apply(call, reply, error, time_left, &task);
             }
             Event::Acknowledged { call, count } => {
@@ -213,11 +217,20 @@ impl Delivery {
                 self.end_letter(id, How::Gone(Loss::Truncated))
             }
             Event::LetterMissed(id) => self.end_letter(id, How::Gone(Loss::Expired)),
+            Event::LetterCancelled(id, topic) => self.end_letter(id, How::Cancelled(topic)),
             Event::DeadLettersDelayed => poison::set_aside(&mut self.lanes),
             Event::Offered { refusal: None, .. } if !self.phase.sends() => {}
             Event::Offered { slice, are_letters, refusal } => {
                 let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
                 redrives.offer(slice, are_letters, refusal, intake);
+            }
+            Event::RetriesOffered(offers) => {
+                let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
+                redrives.offer_retries(offers, self.phase.sends(), intake);
+            }
+            Event::RetriesWithdrawn { ids, interrupts } => {
+                let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
+                redrives.withdraw_retries(&mut self.calls, ids, interrupts);
             }
             Event::OffersRefused(reason) => {
                 if let Some(redrives) = &mut self.redrives {
@@ -271,8 +284,16 @@ impl Delivery {
                 Some(redrives) if redrives.has(ordinal(message.id)) => redrives.interrupt(&mut self.calls, ordinal(message.id)),
                 _ => single::interrupt(&mut self.lanes, &mut self.calls, message),
             },
-            Event::SkipSelected(selection) => self.lanes.skips_mut().add(selection),
-            Event::SkipsCompleted => *self.lanes.skips_mut() = Skips::default(),
+            Event::SkipSelected(selection) => self.lanes.skips_mut().skip(selection),
+            Event::CancelSelected(selection) => self.lanes.skips_mut().cancel(selection),
+            Event::SkipsCompleted => self.lanes.skips_mut().forget_selections(),
+            Event::Cancel(id) => self.lanes.skips_mut().cancel_id(id),
+            Event::CancellationsRecorded(ids) => {
+                let recorded_to = self.usable_record().filter(|record| record.is_stored()).map_or(0, |record| record.end().after);
+                for id in ids.iter().filter(|id| ordinal(**id) <= recorded_to) {
+                    self.lanes.skips_mut().forget_id(*id);
+                }
+            }
             Event::ReadToEnd(is_on) => self.cursor.read_to_end(is_on),
         }
         if losses.damage.is_some() {
@@ -287,7 +308,11 @@ impl Delivery {
         self.advance(now);
         match demand {
             Demand::Look { .. } if !self.can_bid() => None,
-            Demand::Look { capacity, can_read } => self.dispatch(capacity, can_read).look().map(|step| self.after(step)),
+            Demand::Look { capacity, can_read } => {
+                let step = self.dispatch(capacity, can_read).look();
+                self.settle_cancelled();
+                step.map(|step| self.after(step))
+            }
             Demand::Call { capacity, can_read, recipient } => self.next_call(capacity, can_read, recipient),
             Demand::Claim { can_read } => self.continue_claim(can_read),
             Demand::Recovery => self.hold.next_step(now).map(Action::Recover),
@@ -312,7 +337,9 @@ impl Delivery {
             Demand::Sweep(_) if !self.phase.reads() || self.is_held() => None,
             Demand::Sweep(messages) => {
                 let limits = skips::SweepLimits { allowance: self.allowance, linked_bytes: regroup::MAX_LINKED_BYTES };
-                Some(Action::Swept(skips::sweep(&mut self.lanes, &mut self.calls, messages, limits)))
+                let swept = skips::sweep(&mut self.lanes, &mut self.calls, messages, limits);
+                self.settle_cancelled();
+                Some(Action::Swept(swept))
             }
             Demand::Removals => {
                 let ids = self.redrives.as_ref()?.results().unremoved();
@@ -578,6 +605,14 @@ impl Delivery {
         }
         if self.redrives.is_some() || self.pacer.is_some() {
             self.advance(self.lanes.rules().now);
+        }
+    }
+
+    /// Follows a step that ends no job unless it finds a cancelled one.
+    #[inline]
+    fn settle_cancelled(&mut self) {
+        if self.lanes.has_discarded() {
+            self.settle();
         }
     }
 

@@ -42,6 +42,8 @@ macro_rules! client_calls {
             SelectJobs(a: SelectJobsArgs) -> jobs.select [filtered]
                 => Queue(if a.selector.key.is_some() { Consume } else { Monitor }, &a.queue_name);
             GetJobStatus(a: GetJobStatusArgs) -> job_statuses.get [routed, filtered] => AnyGrant(&a.queue_name);
+            ListJobsByState(a: ListJobsByStateArgs) -> job_list.page [filtered]
+                => Queue(if a.selector.key.is_some() { Consume } else { Monitor }, &a.queue_name);
             FindNamed(a: FindNamedArgs) -> named_puts.find
                 => if a.with_message { Queue(Consume, &a.queue_name) } else { ProduceOrConsume(&a.queue_name) };
 
@@ -65,6 +67,9 @@ macro_rules! client_calls {
                 => Queue(Produce, &a.queue_name), audit shown(&a.handle);
             CancelDelayedJobs(a: CancelDelayedJobsArgs) -> delayed_jobs.cancel => Queue(Produce, &a.queue_name),
                 audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run));
+            // The state of the job decides which grant it needs.
+            CancelJob(a: CancelJobArgs) -> job_changes.cancel [filtered]
+                => ProduceOrSubscriber(&a.queue_name, or_tasks(&a.subscriber)), audit shown(&a.job_id);
             CancelNamed(a: CancelNamedArgs) -> named_puts.cancel => Queue(Produce, &a.queue_name),
                 audit format!("name {} key {}", shown(&a.name), shown(&a.key));
 
@@ -140,6 +145,14 @@ macro_rules! client_calls {
             ResumeJobs(a: ResumeJobsArgs) -> selected_jobs.resume => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit details::selector(&a.selector)
                 => named if a.selector.topic.is_some() { rpc::ResumeJobs::NAME } else { rpc::ResumeKey::NAME };
+            RetryJob(a: RetryJobArgs) -> job_changes.retry
+                => Subscriber(Admin, &a.queue_name, or_tasks(&a.subscriber)), audit shown(&a.job_id);
+            CancelJobs(a: CancelJobsArgs) -> selection_changes.cancel
+                => Subscriber(Admin, &a.queue_name, or_tasks(&a.subscriber)),
+                audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run));
+            RetryJobs(a: RetryJobsArgs) -> selection_changes.retry
+                => Subscriber(Admin, &a.queue_name, or_tasks(&a.subscriber)),
+                audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run));
             InterruptMessage(a: InterruptMessageArgs) -> job_commands.interrupt [routed]
                 => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("{}{}", details::message(a.partition, &a.id), dry_run(a.dry_run));

@@ -11,8 +11,14 @@ use parking_lot::Mutex;
 use super::access::AccessControl;
 use super::outbox_report::OutboxReports;
 use crate::catalog::QueueRegistry;
+use crate::cluster::Feature;
+use crate::dead_letters::DeadLetters;
+use crate::memory::Budget;
 use crate::memory::Ledger;
+use crate::peer::Origin;
 use crate::peer::Router;
+use crate::peer::job_calls::{ChangeLetters, ChangedLetters, LetterChange};
+use crate::refusal::Refusal;
 use crate::subscription::CheckpointUpdater;
 use crate::tasks::TaskScope;
 
@@ -42,4 +48,28 @@ pub struct Context {
     /// The broker was started with `--hold-delivery`.
     pub hold_delivery: bool,
     pub scope: TaskScope,
+    pub dead_letters: DeadLetters,
+    /// The memory of redrives and retries.
+    pub redrives: Budget,
+}
+
+impl Context {
+    pub async fn change_letters(&self, origin: Origin, question: ChangeLetters) -> Result<ChangedLetters, Refusal> {
+        self.dead_letters.change(origin, &self.redrives, question).await
+    }
+
+    /// Makes the retried jobs of one subscriber, or of all, dead again. It follows a command that has succeeded, and so cannot fail it.
+    pub async fn end_retries(&self, queue: &str, subscriber: Option<&str>) {
+        if self.router.placement().require_of_running(Feature::RETRY).is_err() {
+            return;
+        }
+        let question = ChangeLetters {
+            queue: queue.to_owned(),
+            subscriber: subscriber.map(str::to_owned),
+            change: LetterChange::EndRetries,
+        };
+        if let Err(refusal) = self.change_letters(Origin::Client, question).await {
+            tracing::warn!(queue, subscriber, "dead jobs that were being retried may still run: {refusal}");
+        }
+    }
 }

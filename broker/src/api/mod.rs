@@ -12,6 +12,7 @@
 //! | `consume/` | `Reader`, `Poller`, `Scanners`, `Browser` | Fetching, scanning and searching |
 //! | `members/` | `Attachments`, `Registrations` | Consumers that attach or register |
 //! | `admin/` | `QueueAdmin`, `SubscriptionAdmin`, `Seeks`, `MessageAdmin`, `Attempts`, `ClusterAdmin` | The operator's commands |
+//! | `jobs/` | `JobChanges`, `SelectionChanges`, `JobList` | `cancel`, `retry` and the list of jobs by state |
 //! | `subscribers/` | `SubscriberRecords`, `Positions` | The stored state that both consumers and commands change |
 //! | `status/` | `Status`, `Figures` | Reports on one broker with its problems, and their merging |
 //! | `notify/` | `Notifier`, `Recorder`, `Sender` | Recording the outages of subscribers, and putting the events of `--notify` |
@@ -22,6 +23,7 @@ mod admin;
 mod calls;
 mod consume;
 mod context;
+mod jobs;
 mod leases;
 mod members;
 mod notify;
@@ -66,6 +68,7 @@ use self::consume::poll::Poller;
 use self::consume::reader::Reader;
 use self::consume::scanners::Scanners;
 pub use self::context::{BrokerIdentity, Context};
+use self::jobs::{JobChanges, JobList, SelectionChanges};
 use self::members::attach::{AttachContext, Attachments};
 use self::members::enrollment::Enrollment;
 use self::members::registrations::Registrations;
@@ -84,7 +87,6 @@ use self::status::report::Status;
 pub use self::status::subscription_status::{is_lag_pending, subscription_status};
 use self::subscribers::positions::Positions;
 use self::subscribers::subscriber_records::SubscriberRecords;
-use crate::dead_letters::DeadLetters;
 use crate::memory::{MemoryBudgets, Use};
 use crate::subscription::AttachedConsumers;
 
@@ -109,7 +111,7 @@ pub struct Api {
     poller: Poller,
     figures: Figures,
     scanners: Scanners,
-    browser: Browser,
+    browser: Arc<Browser>,
     queues: QueueAdmin,
     alter: QueueAlter,
     leftovers: Arc<Leftovers>,
@@ -118,7 +120,10 @@ pub struct Api {
     positions: Arc<Positions>,
     seeks: Seeks,
     job_commands: JobCommands,
-    selected_jobs: SelectedJobs,
+    selected_jobs: Arc<SelectedJobs>,
+    job_changes: JobChanges,
+    selection_changes: SelectionChanges,
+    job_list: JobList,
     delayed_jobs: Arc<DelayedJobs>,
     registrations: Arc<Registrations>,
     attachments: Attachments,
@@ -126,7 +131,7 @@ pub struct Api {
     attempts: Attempts,
     jobs: JobLists,
     delayed_explainer: Arc<DelayedExplainer>,
-    job_statuses: JobStatuses,
+    job_statuses: Arc<JobStatuses>,
     delayed: Arc<DelayedAdmin>,
     named_puts: NamedPuts,
     backups: Backups,
@@ -164,18 +169,29 @@ impl Api {
         let delayed = Arc::new(DelayedAdmin::new(broker()));
         let delayed_jobs = Arc::new(DelayedJobs::new(broker()));
         let endpoints = SubscriberEndpoints::new(metadata.clone(), records());
-        let letters = DeadLetters::new(Arc::clone(registry), Arc::clone(router), metadata.clone());
+        let letters = context.dead_letters.clone();
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
         let delayed_explainer = Arc::new(DelayedExplainer::new(broker(), records(), Arc::clone(&messages)));
         let subscriptions =
             Arc::new(SubscriptionAdmin::new(broker(), records(), endpoints, Arc::clone(&positions), Arc::clone(&registrations)));
+        let browser = Arc::new(Browser::new(broker(), Arc::clone(replies)));
+        let job_statuses = Arc::new(JobStatuses::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)));
+        let selected_jobs = Arc::new(SelectedJobs::new(broker(), records(), Arc::clone(&delayed_jobs)));
         Self {
             producer: Producer::new(broker()),
             max_message_bytes: memory.max_message_bytes,
             reader: Reader::new(broker(), Arc::clone(replies)),
             poller: Poller::new(broker()),
             figures: Figures::new(broker(), &memory.plan),
-            browser: Browser::new(broker(), Arc::clone(replies)),
+            job_list: JobList::new(
+                broker(),
+                records(),
+                Arc::clone(&job_statuses),
+                Arc::clone(&browser),
+                Arc::clone(&delayed),
+                Arc::clone(&delayed_jobs),
+            ),
+            browser,
             scanners: Scanners::new(broker(), Arc::clone(replies), retained()),
             queues: QueueAdmin::new(broker(), Arc::clone(&leftovers), Arc::clone(&delayed)),
             alter: QueueAlter::new(broker(), records()),
@@ -184,7 +200,8 @@ impl Api {
             subscriptions,
             attempts: Attempts::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)),
             jobs: JobLists::new(broker(), records()),
-            job_statuses: JobStatuses::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)),
+            job_changes: JobChanges::new(broker(), Arc::clone(&job_statuses)),
+            job_statuses,
             delayed_explainer,
             messages,
             named_puts: NamedPuts::new(broker(), Arc::clone(&delayed)),
@@ -196,7 +213,8 @@ impl Api {
             status: Status::new(broker()),
             seeks: Seeks::new(broker(), records()),
             job_commands: JobCommands::new(broker(), records()),
-            selected_jobs: SelectedJobs::new(broker(), records(), Arc::clone(&delayed_jobs)),
+            selection_changes: SelectionChanges::new(broker(), records(), Arc::clone(&selected_jobs), Arc::clone(&delayed_jobs)),
+            selected_jobs,
             delayed_jobs,
             attachments: Attachments::new(attach, enrollment),
             positions,
@@ -288,6 +306,18 @@ impl Api {
 
     pub fn selected_jobs(&self) -> &SelectedJobs {
         &self.selected_jobs
+    }
+
+    pub fn job_changes(&self) -> &JobChanges {
+        &self.job_changes
+    }
+
+    pub fn selection_changes(&self) -> &SelectionChanges {
+        &self.selection_changes
+    }
+
+    pub fn job_list(&self) -> &JobList {
+        &self.job_list
     }
 
     pub fn delayed_jobs(&self) -> &DelayedJobs {

@@ -51,6 +51,12 @@ impl<K: Copy + Ord, V: Copy> DenseMap<K, V> {
         self.blocks.iter().skip(block).flatten().skip(index).copied()
     }
 
+    /// The entries with lower keys, in descending order.
+    pub(super) fn iter_before(&self, key: K) -> impl Iterator<Item = (K, V)> + '_ {
+        let (block, _) = self.locate(key);
+        self.blocks.iter().take(block + 1).flatten().rev().copied().skip_while(move |(found, _)| *found >= key)
+    }
+
     pub(super) fn get(&self, key: K) -> Option<V> {
         self.iter_from(key).next().filter(|(found, _)| *found == key).map(|(_, value)| value)
     }

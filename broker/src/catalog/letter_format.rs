@@ -8,6 +8,7 @@
 //! | `hq-attempts` | how often it was tried |
 //! | `hq-error` | the last reason, at most 1,024 bytes |
 //! | `hq-stack-trace` | the stack trace of the last failure, if the consumer sent one |
+//! | `hq-retry` | only on a pending letter: see `pending_format` |
 //! | `hq-removed` | only on a message that says that a letter is removed: the letter's id in the dead-letter queue |
 //! | `hq-fields` | never stored: the fields of the message that we do not know, while it is decoded |
 //!
@@ -26,13 +27,13 @@ const SUFFIX: &str = ".dlq";
 const PARTITION: &str = "hq-partition";
 const ID: &str = "hq-id";
 pub const TOPIC: &str = "hq-topic";
-const ATTEMPTS: &str = "hq-attempts";
+pub(super) const ATTEMPTS: &str = "hq-attempts";
 const ERROR: &str = "hq-error";
 const TRACE: &str = "hq-stack-trace";
 const REMOVED: &str = "hq-removed";
 /// Set on a tombstone after which no dead letter is left. It is only a hint: a reader that ignores it finds the same letters.
 const DRAINED: &str = "hq-drained";
-/// Set on a tombstone: `accepted` after a redrive, or `dropped`. Brokers before 0.1.3 leave it out.
+/// Set on a tombstone: the name of a [`Removal`]. Brokers before 0.1.3 leave it out.
 const REMOVAL: &str = "hq-removal";
 const FIELDS: &str = "hq-fields";
 /// Bytes of the longest reason that is kept.
@@ -52,7 +53,7 @@ pub fn is_dead_letter_queue(name: &str) -> bool {
 }
 
 /// The partition and id that a message had before it was dead-lettered.
-pub(super) type Origin = (i16, MessageId);
+pub type Origin = (i16, MessageId);
 
 /// Which message of which partition could not be consumed by whom: there is one letter for that.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -115,6 +116,10 @@ pub fn removed_by(message: &StoredMessage<'_>) -> Option<MessageId> {
 pub enum Removal {
     Accepted,
     Dropped,
+    /// It was pending, and its job was cancelled.
+    Cancelled,
+    /// A later letter of the same message has taken its place.
+    Replaced,
 }
 
 impl Removal {
@@ -122,13 +127,15 @@ impl Removal {
         match self {
             Self::Accepted => b"accepted",
             Self::Dropped => b"dropped",
+            Self::Cancelled => b"cancelled",
+            Self::Replaced => b"replaced",
         }
     }
 
     /// The reason that a tombstone gives.
     pub fn of(tombstone: &StoredMessage<'_>) -> Option<Self> {
         let name = tombstone.header(REMOVAL)?;
-        [Self::Accepted, Self::Dropped].into_iter().find(|removal| removal.name() == name)
+        [Self::Accepted, Self::Dropped, Self::Cancelled, Self::Replaced].into_iter().find(|removal| removal.name() == name)
     }
 }
 
@@ -160,6 +167,16 @@ pub fn attempts_and_error(letter: &TMessage) -> (u32, String) {
 #[must_use]
 pub fn trace(letter: &TMessage) -> Option<String> {
     Some(String::from_utf8_lossy(letter.headers.as_ref()?.get(TRACE)?).into_owned())
+}
+
+/// Counts a further failed attempt of a letter that is not pending.
+pub fn add_failure(letter: &mut TMessage, error: &str, trace: Option<&str>) {
+    let (attempts, _) = attempts_and_error(letter);
+    let headers = letter.headers.get_or_insert_default();
+    headers.insert(ATTEMPTS.to_owned(), attempts.saturating_add(1).to_string().into_bytes());
+    headers.insert(ERROR.to_owned(), truncated(error, MAX_ERROR));
+    headers.remove(TRACE);
+    headers.extend(trace.map(|trace| (TRACE.to_owned(), truncated(trace, MAX_TRACE))));
 }
 
 fn truncated(text: &str, max_bytes: usize) -> Vec<u8> {

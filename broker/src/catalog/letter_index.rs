@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use hqueue_delivery::TopicId;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::stored::StoredMessage;
@@ -17,6 +19,8 @@ use super::dense_map::{DenseMap, PackedId};
 use super::letter_format::{self, Key, Origin};
 use super::letter_list::Letters;
 use super::letter_removals::{DrainedScan, RemovedLetter, Tombstones};
+use super::pending_format::RetryMark;
+use super::pending_letters::PendingLetters;
 use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
 use crate::subscription::LetterCounts;
 
@@ -39,6 +43,8 @@ pub struct LetterIndex {
     claim_ended: Notify,
     /// The latest letters that were removed as accepted without their redrive, oldest first.
     accepted: Mutex<VecDeque<MessageId>>,
+    /// A write of replacements has failed or was interrupted, so the queue may have pending letters that the index lacks.
+    pub may_lack_replacements: AtomicBool,
 }
 
 /// The exclusive right to add some letters.
@@ -61,6 +67,8 @@ struct State {
     /// The tombstone of each letter that has one.
     removed: DenseMap<PackedId, PackedId>,
     tombstones: Tombstones,
+    /// The letters that later ones have replaced, and that have no tombstones yet, each with its subscriber.
+    replaced: Vec<(Vec<u8>, MessageId)>,
     /// Every letter up to this id has a tombstone, without being listed in `removed`.
     drained_at: Option<MessageId>,
     /// No earlier message is indexed.
@@ -91,6 +99,7 @@ impl LetterIndex {
         let (start, may_be_partial) = visible_start(store).await?;
         let mut subscribers: BTreeMap<Vec<u8>, Letters> = BTreeMap::new();
         let mut removed = DenseMap::default();
+        let mut replaced = BTreeMap::new();
         let mut scanner = MessageScanner::new(Arc::clone(store), 0, TopicFilter::default(), MessageId::MIN, MessageId::MAX);
         loop {
             scanner.fill_cold(u32::MAX, READ_BYTES).await?;
@@ -101,9 +110,15 @@ impl LetterIndex {
             for message in slices.iter().flat_map(|slice| slice.messages()).flatten() {
                 if let Some(letter) = letter_format::removed_by(&message) {
                     removed.insert(PackedId::new(letter), PackedId::new(message.id));
+                    replaced.remove(&letter);
                 } else if let Some(origin) = letter_format::origin(|name| message.header(name)) {
-                    let topic = message.header(letter_format::TOPIC).unwrap_or_default();
-                    subscribers.entry(message.topic.to_vec()).or_default().add(origin, message.id, topic);
+                    let letters = subscribers.entry(message.topic.to_vec()).or_default();
+                    if let Some(earlier) = letters.put(origin, message.id, |name| message.header(name))
+                        && removed.get(PackedId::new(earlier)).is_none()
+                    {
+                        removed.insert(PackedId::new(earlier), PackedId::new(message.id));
+                        replaced.insert(earlier, message.topic.to_vec());
+                    }
                 }
             }
         }
@@ -115,7 +130,9 @@ impl LetterIndex {
                 false
             });
         }
-        *self.state.lock() = State { subscribers, removed, tombstones, drained_at: None, start: Some(start), may_be_partial };
+        let replaced = replaced.into_iter().map(|(id, subscriber)| (subscriber, id)).collect();
+        *self.state.lock() =
+            State { subscribers, removed, tombstones, replaced, drained_at: None, start: Some(start), may_be_partial };
         *drained_scan = None;
         Ok(())
     }
@@ -168,22 +185,74 @@ impl LetterIndex {
         count - ids.len()
     }
 
+    /// The id of a message's letter, which may be pending.
+    pub fn any_id_of(&self, key: &Key) -> Option<MessageId> {
+        self.state.lock().subscribers.get(&key.subscriber)?.any_id_of((key.partition, key.id))
+    }
+
+    /// Returns `None` if the subscriber has no pending letters.
+    pub fn with_pending<T>(&self, subscriber: &str, visit: impl FnOnce(&mut PendingLetters) -> T) -> Option<T> {
+        let mut state = self.state.lock();
+        let pending = &mut state.subscribers.get_mut(subscriber.as_bytes())?.pending;
+        (pending.len() > 0).then(|| visit(pending))
+    }
+
+    pub fn subscribers_with_pending(&self) -> Vec<String> {
+        let state = self.state.lock();
+        let found = state.subscribers.iter().filter(|(_, letters)| letters.pending.len() > 0);
+        found.map(|(name, _)| String::from_utf8_lossy(name).into_owned()).collect()
+    }
+
+    /// Up to `count` letters of one partition's messages before an id, newest message first: that id, the letter's, and the topic.
+    pub fn before(&self, subscriber: &str, origin: Origin, count: usize) -> Vec<(MessageId, MessageId, TopicId)> {
+        let state = self.state.lock();
+        state
+            .subscribers
+            .get(subscriber.as_bytes())
+            .into_iter()
+            .flat_map(|letters| letters.iter_before(origin))
+            .take(count)
+            .collect()
+    }
+
+    /// Records that a letter was stored in place of its message's earlier one. One of the two is pending.
+    pub fn replace(&self, key: &Key, id: MessageId, headers: &BTreeMap<String, Vec<u8>>) {
+        let state = &mut *self.state.lock();
+        let letters = state.subscribers.entry(key.subscriber.clone()).or_default();
+        if let Some(earlier) = letters.put((key.partition, key.id), id, |name| headers.get(name).map(Vec::as_slice)) {
+            state.removed.insert(PackedId::new(earlier), PackedId::new(id));
+            state.replaced.push((key.subscriber.clone(), earlier));
+        }
+    }
+
+    /// The replaced letters that have no tombstones yet, each with its subscriber.
+    pub fn replaced(&self) -> Vec<(Vec<u8>, MessageId)> {
+        self.state.lock().replaced.clone()
+    }
+
+    /// Records that they have got them.
+    pub fn forget_replaced(&self) {
+        self.state.lock().replaced = Vec::new();
+    }
+
+    /// The id of a message's letter, unless that is pending.
     pub fn id_of(&self, key: &Key) -> Option<MessageId> {
         self.state.lock().subscribers.get(&key.subscriber)?.id_of((key.partition, key.id))
     }
 
     /// Whether removing these letters would leave none.
     pub fn has_only(&self, keys: &[Key]) -> bool {
-        let ids: BTreeSet<MessageId> = keys.iter().filter_map(|key| self.id_of(key)).collect();
+        let ids: BTreeSet<MessageId> = keys.iter().filter_map(|key| self.any_id_of(key)).collect();
         let state = self.state.lock();
-        !state.may_be_partial && state.subscribers.values().map(Letters::len).sum::<usize>() == ids.len()
+        !state.may_be_partial
+            && state.subscribers.values().map(|letters| letters.len() + letters.pending.len()).sum::<usize>() == ids.len()
     }
 
-    /// The letters of one message, sorted by subscriber.
+    /// The letters of one message, including pending ones, sorted by subscriber.
     pub fn of_message(&self, partition: i16, id: MessageId) -> Vec<(Vec<u8>, MessageId)> {
         let state = self.state.lock();
         let subscribers = state.subscribers.iter();
-        subscribers.filter_map(|(name, letters)| letters.id_of((partition, id)).map(|id| (name.clone(), id))).collect()
+        subscribers.filter_map(|(name, letters)| letters.any_id_of((partition, id)).map(|id| (name.clone(), id))).collect()
     }
 
     /// The origins with one of these ids, among a subscriber's letters from `start` on.
@@ -291,6 +360,7 @@ impl HiddenMessages for LetterIndex {
         Some(message.id) <= state.drained_at
             || state.removed.get(PackedId::new(message.id)).is_some()
             || letter_format::removed_by(message).is_some()
+            || RetryMark::read(|name| message.header(name)).is_some()
     }
 }
 

@@ -5,7 +5,9 @@ use hqueue_protocol::id::MessageId;
 
 use super::dense_map::{DenseMap, PackedId};
 use super::letter_format::Origin;
+use super::letter_format::TOPIC;
 use super::letter_topics::LetterTopics;
+use super::pending_letters::{PendingLetter, PendingLetters};
 
 type PackedOrigin = (i16, PackedId);
 
@@ -16,6 +18,8 @@ pub(super) struct Letters {
     by_id: DenseMap<PackedId, (PackedOrigin, [u8; 8])>,
     pub(super) topics: LetterTopics,
     pub(super) expired: u64,
+    /// The other fields and `len` leave these out.
+    pub(super) pending: PendingLetters,
 }
 
 impl Letters {
@@ -36,6 +40,34 @@ impl Letters {
         self.by_id.iter_from(PackedId::new(start)).map(|(id, (origin, _))| (id.get(), unpack(origin)))
     }
 
+    /// The letters of one partition's messages before an id, newest message first, each with its id and its topic.
+    pub(super) fn iter_before(&self, origin: Origin) -> impl Iterator<Item = (MessageId, MessageId, TopicId)> + '_ {
+        let own = self.by_origin.iter_before(pack(origin)).take_while(move |((partition, _), _)| *partition == origin.0);
+        own.filter_map(|((_, message), id)| Some((message.get(), id.get(), TopicId(u64::from_ne_bytes(self.by_id.get(id)?.1)))))
+    }
+
+    /// The id of a message's letter, which may be pending.
+    pub(super) fn any_id_of(&self, origin: Origin) -> Option<MessageId> {
+        self.pending.get(origin).map(|letter| letter.id).or_else(|| self.id_of(origin))
+    }
+
+    /// Adds a letter of either kind. If it or the message's earlier letter is pending, it replaces that one, whose id is returned.
+    pub(super) fn put<'a>(
+        &mut self,
+        origin: Origin,
+        id: MessageId,
+        header: impl Fn(&str) -> Option<&'a [u8]>,
+    ) -> Option<MessageId> {
+        let topic = header(TOPIC).unwrap_or_default();
+        let Some(letter) = PendingLetter::read(id, header) else {
+            self.add(origin, id, topic);
+            return self.pending.remove(origin);
+        };
+        let replaced = self.remove(origin);
+        self.pending.add(origin, letter, topic);
+        replaced
+    }
+
     pub(super) fn add(&mut self, origin: Origin, id: MessageId, topic: &[u8]) {
         let id = PackedId::new(id);
         self.by_origin.insert(pack(origin), id);
@@ -44,14 +76,18 @@ impl Letters {
         }
     }
 
-    /// Returns the id of the letter.
+    /// Removes a letter of either kind, and returns its id.
     pub(super) fn remove(&mut self, origin: Origin) -> Option<MessageId> {
+        if let Some(id) = self.pending.remove(origin) {
+            return Some(id);
+        }
         let id = self.by_origin.remove(pack(origin))?;
         self.remove_id(id);
         Some(id.get())
     }
 
     pub(super) fn retain(&mut self, mut keeps: impl FnMut(MessageId, Origin) -> bool) {
+        self.pending.retain(&mut keeps);
         self.by_origin = DenseMap::default();
         self.by_id.retain(|id, (origin, topic)| {
             let is_kept = keeps(id.get(), unpack(origin));
@@ -65,6 +101,9 @@ impl Letters {
     }
 
     pub(super) fn expire_before(&mut self, first: MessageId) {
+        let pending = self.pending.len();
+        self.pending.retain(|id, _| id >= first);
+        self.expired += (pending - self.pending.len()) as u64;
         while let Some(id) = self.oldest().filter(|id| *id < first).map(PackedId::new)
             && let Some(origin) = self.remove_id(id)
         {

@@ -31,6 +31,10 @@ impl LetterTopics {
         }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn counts(&self) -> LetterCounts {
         self.0.clone()
     }

@@ -9,6 +9,8 @@ mod letter_list;
 mod letter_removals;
 mod letter_topics;
 mod losses;
+mod pending_format;
+mod pending_letters;
 mod put_counters;
 mod queue;
 mod registry;
@@ -17,5 +19,7 @@ pub use create::{check_ownership_quota, create_queue, queue_exists, wait_for_own
 pub use inbox::{Change, Inbox, StopRequest};
 pub use letter_index::{LetterIndex, LetterSummary};
 pub use losses::Loss;
+pub use pending_format::RetryMark;
+pub use pending_letters::{PendingLetter, PendingLetters};
 pub use queue::{Queue, store_spec};
 pub use registry::{QueueRegistry, Unavailable};

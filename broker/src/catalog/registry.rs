@@ -7,6 +7,7 @@ use std::time::Duration;
 use hqueue_metadata::{MetadataStore, QueueRecord, QueueState};
 use hqueue_protocol::names::QueueName;
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 use tokio::sync::watch;
 
 use super::Queue;
@@ -41,6 +42,8 @@ pub struct Unavailable {
 pub struct QueueRegistry {
     pub footprint: Arc<Footprint>,
     pub losses: Losses,
+    /// Notified when a dead-letter queue may have got pending letters.
+    pub has_retries: Notify,
     metadata: MetadataStore,
     entries: RwLock<BTreeMap<String, Entry>>,
     changed: watch::Sender<()>,
@@ -48,7 +51,14 @@ pub struct QueueRegistry {
 
 impl QueueRegistry {
     pub fn new(metadata: MetadataStore, footprint: Arc<Footprint>) -> Self {
-        Self { footprint, losses: Losses::default(), metadata, entries: RwLock::default(), changed: watch::Sender::default() }
+        Self {
+            footprint,
+            losses: Losses::default(),
+            has_retries: Notify::new(),
+            metadata,
+            entries: RwLock::default(),
+            changed: watch::Sender::default(),
+        }
     }
 
     /// Returns the queue if it is ready for requests. Never waits.

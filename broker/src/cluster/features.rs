@@ -21,6 +21,7 @@ pub(super) enum Release {
     V0_1_3,
     V0_1_4,
     V0_1_5,
+    V0_1_6,
 }
 
 impl Release {
@@ -29,6 +30,7 @@ impl Release {
         let mut numbers = version.split(['.', '-', '+']).map(|number| number.parse::<u32>().ok());
         let version = [numbers.next()??, numbers.next()??, numbers.next()??];
         [
+            ([0, 1, 6], Self::V0_1_6),
             ([0, 1, 5], Self::V0_1_5),
             ([0, 1, 4], Self::V0_1_4),
             ([0, 1, 3], Self::V0_1_3),
@@ -55,6 +57,7 @@ impl fmt::Display for Release {
             Self::V0_1_3 => "0.1.3",
             Self::V0_1_4 => "0.1.4",
             Self::V0_1_5 => "0.1.5",
+            Self::V0_1_6 => "0.1.6",
         })
     }
 }
@@ -111,6 +114,9 @@ impl Feature {
     pub const DELAYED_BATCHES: Self = Self::new("batches of delayed and named puts", Release::V0_1_5);
     pub const TRACING_HEADERS: Self = Self::new("retries with other tracing headers", Release::V0_1_5);
     pub const NOTIFY_ON: Self = Self::new("the notify-on option", Release::V0_1_5);
+    pub const CANCEL: Self = Self::new("cancel", Release::V0_1_6);
+    pub const RETRY: Self = Self::new("retry", Release::V0_1_6);
+    pub const JOB_LIST: Self = Self::new("jobs --state", Release::V0_1_6);
 
     const fn new(name: &'static str, since: Release) -> Self {
         Self { name, since }
@@ -157,7 +163,7 @@ mod tests {
     #[test]
     fn later_versions_support_everything() {
         for version in [env!("CARGO_PKG_VERSION"), "0.1.10", "0.2.0-rc1", "1.0.0"] {
-            assert_eq!(Release::of_version(version), Some(Release::V0_1_5), "{version}");
+            assert_eq!(Release::of_version(version), Some(Release::V0_1_6), "{version}");
         }
         assert_eq!(Release::of_version("0.1.4"), Some(Release::V0_1_4));
         assert_eq!(Release::of_version("0.1.3"), Some(Release::V0_1_3));

@@ -15,11 +15,16 @@
 //!    for the removal (`subscription/worker/dead_letters/removal.rs`). A crash before the removal leaves the letter, which the next redrive
 //!    sends again.
 //! 5. If it fails, the letter stays. The command reports how many failed, and the first error.
+//!
+//! # A retry
+//!
+//! A retry is a redrive that the broker carries out by itself, with all the attempts of the job's task. `retries/` explains it.
 
 mod agenda;
 mod former;
 mod offers;
 mod redrive;
+mod retries;
 mod selection;
 mod store;
 
@@ -32,8 +37,9 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{AddDeadLetter, AddDeadLetterArgs, FindDeadLetters, FindDeadLettersArgs, RedeliverArgs};
 pub use offers::{offer_local, redeliver_local};
 pub use redrive::Redrives;
+pub use retries::{Retries, offer_retries_local};
 pub use selection::Selection;
-pub use store::{find_local, locate_local};
+pub use store::{find_local, locate_local, read_many};
 
 use crate::catalog::letter_format::{self, dead_letter_queue, is_dead_letter_queue};
 use crate::catalog::{Queue, QueueRegistry, create_queue};
@@ -41,7 +47,7 @@ use crate::peer::ask;
 use crate::peer::calls::{AddDeadLetters, FindFormerLetters, FormerLetter, RemoveAccepted};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
-use crate::subscription::{DeadLetter, DeadLetterBox, LetterCounts};
+use crate::subscription::{DeadLetter, DeadLetterBox, LetterCounts, RetryLoad};
 use crate::time::Moment;
 use crate::wire::wire_id;
 
@@ -55,7 +61,7 @@ pub enum Location {
 }
 
 /// Finds, creates and writes to dead-letter queues, on whichever broker owns them.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct DeadLetters {
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
@@ -157,6 +163,14 @@ impl DeadLetterBox for DeadLetters {
     fn count_by_topic(&self, queue: &str, subscriber: &str) -> LetterCounts {
         let owned = self.registry.get(dead_letter_queue(queue).as_bytes()).filter(|letters| letters.owns(0));
         owned.and_then(|queue| Some(queue.letters.as_ref()?.count_by_topic(subscriber))).unwrap_or_default()
+    }
+
+    fn retry_load(&self, queue: &str, subscriber: &str) -> Vec<RetryLoad> {
+        let owned = self.registry.get(dead_letter_queue(queue).as_bytes()).filter(|letters| letters.owns(0));
+        let load = |queue: Arc<Queue>| {
+            queue.letters.as_ref()?.with_pending(subscriber, |pending| pending.load(queue.store.now().earliest_ms))
+        };
+        owned.and_then(load).unwrap_or_default()
     }
 
     fn takes(&self, queue: &str) -> bool {

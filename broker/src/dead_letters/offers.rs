@@ -154,12 +154,12 @@ pub async fn redeliver_local(queue: &Queue, args: RedeliverArgs) -> Result<i32, 
     })
 }
 
-fn worker_of(queue: &Queue, subscriber: &str, partition: i16) -> Result<Arc<SubscriptionWorker>, Refusal> {
+pub(super) fn worker_of(queue: &Queue, subscriber: &str, partition: i16) -> Result<Arc<SubscriptionWorker>, Refusal> {
     let worker = queue.subscription(subscriber)?.worker(partition);
     worker.ok_or_else(|| Refusal::not_found(format!("subscriber {subscriber} does not read partition {partition}")))
 }
 
-fn slice_of(partition: i16, messages: Vec<TMessage>) -> Result<Option<StoredSlice>, Refusal> {
+pub(super) fn slice_of(partition: i16, messages: Vec<TMessage>) -> Result<Option<StoredSlice>, Refusal> {
     let mut batch = PutBatch::with_capacity(messages.len(), 0);
     let mut ids = Vec::with_capacity(messages.len());
     for message in messages {
@@ -171,7 +171,7 @@ fn slice_of(partition: i16, messages: Vec<TMessage>) -> Result<Option<StoredSlic
     Ok(batch.seal(partition, || ids.next().unwrap_or(MessageId::MAX)))
 }
 
-fn by_partition<T>(items: Vec<T>, partition_of: impl Fn(&T) -> i16) -> BTreeMap<i16, Vec<T>> {
+pub(super) fn by_partition<T>(items: Vec<T>, partition_of: impl Fn(&T) -> i16) -> BTreeMap<i16, Vec<T>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for item in items {
         groups.entry(partition_of(&item)).or_default().push(item);

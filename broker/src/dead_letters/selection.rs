@@ -87,9 +87,8 @@ impl<'a> Selection<'a> {
             };
             let Some((last, _)) = page.last() else { return Ok(to_i32(removed)) };
             from = last.successor();
-            let keys: Vec<Key> = page.into_iter().map(|(_, key)| key).filter(|key| index.id_of(key).is_some()).collect();
-            store::remove(self.letters, &keys, Removal::Dropped).await?;
-            removed += keys.len();
+            let keys: Vec<Key> = page.into_iter().map(|(_, key)| key).collect();
+            removed += store::remove(self.letters, &keys, Removal::Dropped).await?.len();
         }
     }
 

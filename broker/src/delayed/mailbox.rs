@@ -43,9 +43,20 @@ pub enum Listed {
 /// `among` is the partition count by which the partition of a name was chosen.
 #[derive(Debug)]
 pub(super) enum Request {
-    Put { put: NewPut, among: Option<i16>, reply: Reply<Scheduled> },
-    Name { name: PutName, action: NameAction, among: i16, reply: Reply<Found> },
+    Put {
+        put: NewPut,
+        among: Option<i16>,
+        reply: Reply<Scheduled>,
+    },
+    Name {
+        name: PutName,
+        action: NameAction,
+        among: i16,
+        reply: Reply<Found>,
+    },
     Cancel(Handle, Reply<Cancellation>),
+    /// The reply says whether the put was pending.
+    Release(Handle, Reply<bool>),
     Lookup(PutKey, Reply<Option<Scheduled>>),
     List(Listed, Option<Handle>, usize, Reply<Vec<DelayedPut>>),
     Read(Handle, Reply<Option<Bytes>>),
@@ -76,6 +87,7 @@ impl Request {
             Self::Put { .. } => true,
             Self::Name { reply, .. } => !reply.is_closed(),
             Self::Cancel(_, reply) => !reply.is_closed(),
+            Self::Release(_, reply) => !reply.is_closed(),
             Self::Lookup(_, reply) => !reply.is_closed(),
             Self::List(.., reply) => !reply.is_closed(),
             Self::Match(.., reply) => !reply.is_closed(),
@@ -95,6 +107,7 @@ impl Request {
             }
             Self::Name { reply, .. } => drop(reply.send(Err(refusal))),
             Self::Cancel(_, reply) => drop(reply.send(Err(refusal))),
+            Self::Release(_, reply) => drop(reply.send(Err(refusal))),
             Self::Lookup(_, reply) => drop(reply.send(Err(refusal))),
             Self::List(.., reply) => drop(reply.send(Err(refusal))),
             Self::Match(.., reply) => drop(reply.send(Err(refusal))),

@@ -148,6 +148,7 @@ impl Releaser {
         let mut lookups = Vec::new();
         let mut cancellations = Vec::new();
         let mut named_cancellations = Vec::new();
+        let mut releases = Vec::new();
         for request in requests {
             if request.among().is_some_and(|count| count < self.context.ownership.partitions()) {
                 request.fail(partitions_added(&self.context.queue));
@@ -159,6 +160,7 @@ impl Releaser {
                     put_replies.push(reply);
                 }
                 Request::Cancel(handle, reply) => cancellations.push((handle, reply)),
+                Request::Release(handle, reply) => releases.push((handle, reply)),
                 Request::Name { name, action: NameAction::Cancel, reply, .. } => named_cancellations.push((name, reply)),
                 Request::Name { name, action, reply, .. } => drop(reply.send(self.find(&name, action).await)),
                 Request::List(listed, after, limit, reply) => drop(reply.send(self.list(listed, after, limit).await)),
@@ -188,6 +190,27 @@ impl Releaser {
             let results = self.cancel_named(names).await;
             self.reply(replies, results, Option::is_some);
         }
+        for (handle, reply) in releases {
+            // A search would not look for the messages before their due time, so the reply waits for the history.
+            let result = self.release_early(handle).await;
+            self.reply(vec![reply], Ok(vec![result]), |was_pending| *was_pending);
+        }
+    }
+
+    async fn release_early(&mut self, handle: Handle) -> Result<bool, Refusal> {
+        self.prepare().await.map_err(Refusal::not_stored)?;
+        let start = self.end_of_partition()?;
+        let released = self.schedule.release_early(handle, self.now_ms()).await;
+        if released.is_err() {
+            // Only this process knows that the append failed, so record that now if possible.
+            drop(self.prepare().await);
+        }
+        let messages = released?;
+        if messages > 0 {
+            self.context.released.fetch_add(messages as u64, Relaxed);
+            self.context.history.note_release(&self.schedule.take_removed(), start..self.end_of_partition()?);
+        }
+        Ok(messages > 0)
     }
 
     async fn lookup(&mut self, key: PutKey) -> Result<Option<Scheduled>, Refusal> {

@@ -133,6 +133,11 @@ impl Scheduler {
         answer(self.request(handle.partition(), |reply| Request::Cancel(handle, reply))).await
     }
 
+    /// Releases a put before it is due, and returns whether it was pending. The caller holds the partition's ownership guard.
+    pub async fn release_now(&self, handle: Handle) -> Result<bool, Refusal> {
+        answer(self.request(handle.partition(), |reply| Request::Release(handle, reply))).await
+    }
+
     /// Cancels puts in as few writes as possible, and returns the number of messages that were still pending.
     pub async fn cancel_many(&self, handles: Vec<Handle>) -> Result<u64, Refusal> {
         let request = |handle: Handle| self.request(handle.partition(), |reply| Request::Cancel(handle, reply));

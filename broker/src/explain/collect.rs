@@ -21,6 +21,7 @@ use crate::partition::{Found, look_up};
 use crate::peer::Origin;
 use crate::refusal::Refusal;
 use crate::subscription::Subscription;
+use crate::time::Moment;
 
 /// The letters of the message, by subscriber.
 type Letters = BTreeMap<Vec<u8>, Letter>;
@@ -142,7 +143,8 @@ impl<'a> Explainer<'a> {
         let letter = |kept: hqueue_protocol::generated::TKeptLetter| {
             let at = kept.id.and_then(|id| Some(MessageId::new(id.timestamp?, id.sequence_i_d?)))?;
             let attempts = u32::try_from(kept.attempts?).unwrap_or_default();
-            Some((kept.subscriber?, Letter { id: at, attempts, error: kept.error.unwrap_or_default() }))
+            let retry = kept.retry_due_at_ms.map(|due_ms| (Moment(due_ms), kept.retry_attempts > Some(0)));
+            Some((kept.subscriber?, Letter { id: at, attempts, error: kept.error.unwrap_or_default(), retry }))
         };
         Ok(all.into_iter().filter_map(letter).collect())
     }

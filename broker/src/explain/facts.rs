@@ -7,6 +7,7 @@ use hqueue_storage::store::MissingReason;
 
 use crate::peer::calls::FormerLetter;
 use crate::subscription::{CallResult, LogEntry, Obstacle, Standing, What};
+use crate::time::Moment;
 
 /// What is known of a message and one subscription, at one moment or nearly so.
 #[derive(Clone, Debug)]
@@ -143,4 +144,6 @@ pub(super) struct Letter {
     pub(super) id: MessageId,
     pub(super) attempts: u32,
     pub(super) error: String,
+    /// Set while the job is being retried: when its next attempt is due, and whether one has failed since the command.
+    pub(super) retry: Option<(Moment, bool)>,
 }

@@ -21,7 +21,7 @@ mod verdict_tests;
 mod words;
 
 pub use collect::Explainer;
-pub use outcome::JobOutcome;
+pub use outcome::{JobOutcome, JobState, LetterState};
 #[cfg(test)]
 pub use present::state_of;
 pub use released::{DelayedMessage, Release, ReleaseFinder};

@@ -7,6 +7,7 @@ use hqueue_protocol::generated::TJobStatus;
 
 use super::facts::{Facts, Letter};
 use super::released::Release;
+use super::verdict::common_obstacle;
 use super::verdict::{Reason, Verdict, Wait, has_ended_since, of_gone};
 use crate::catalog::letter_format::Removal;
 use crate::subscription::{Call, MessageState, Mover, Standing, StandingDoubt, What};
@@ -17,6 +18,8 @@ use crate::wire::{to_i32, to_i64};
 const COMPARED_CHARS: usize = 60;
 /// The reason of a job that is known to have been consumed, but not to have succeeded.
 const ACKNOWLEDGED: &str = "acknowledged";
+const CANCELLED: &str = "cancelled";
+const BLOCKED: &str = "blocked";
 
 /// In the order in which subscribers are chosen to stand for a message: the one that needs the most attention comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +49,17 @@ impl JobState {
     }
 }
 
+/// Whether a job has a letter in the dead-letter queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LetterState {
+    Absent,
+    Dead,
+    /// The job is being retried.
+    Pending,
+    /// The dead-letter queue cannot be asked.
+    Unknown,
+}
+
 /// What has become of a job. `TJobStatus` describes the fields.
 #[derive(Clone, Debug)]
 pub struct JobOutcome {
@@ -56,6 +70,7 @@ pub struct JobOutcome {
     pub unavailable: Option<String>,
     /// Its dead letter is about to be stored.
     pub awaits_letter: bool,
+    pub letter: LetterState,
     pub(super) subscriber: Option<Vec<u8>>,
     attempts: u32,
     error: Option<String>,
@@ -73,6 +88,7 @@ impl JobOutcome {
             due: None,
             unavailable: None,
             awaits_letter: false,
+            letter: LetterState::Absent,
             subscriber: None,
             attempts: 0,
             error: None,
@@ -86,10 +102,24 @@ impl JobOutcome {
     pub const fn of_release(release: &Release) -> Self {
         match release {
             Release::Pending { .. } => Self::new(JobState::Scheduled, None),
-            Release::Cancelled => Self::new(JobState::Skipped, Some("cancelled")),
+            Release::Cancelled => Self::new(JobState::Skipped, Some(CANCELLED)),
             Release::MayBeGone => Self::new(JobState::Unknown, Some("gone")),
             _ => Self::new(JobState::Unknown, Some("not_found")),
         }
+    }
+
+    pub fn is_cancelled(&self) -> bool {
+        self.reason == Some(CANCELLED)
+    }
+
+    pub fn is_blocked(&self) -> bool {
+        self.state == JobState::Dead && self.reason == Some(BLOCKED)
+    }
+
+    /// The outcome of this job once it has been cancelled while it was waiting.
+    #[must_use]
+    pub fn into_cancelled(self) -> Self {
+        Self { state: JobState::Skipped, reason: Some(CANCELLED), due: None, ..self }
     }
 
     pub(super) fn unavailable(why: String) -> Self {
@@ -102,6 +132,12 @@ impl JobOutcome {
             return Self::unavailable(why);
         }
         let mut outcome = Self::new(state, reason);
+        outcome.letter = match &facts.letter {
+            Some(Letter { retry: Some(_), .. }) => LetterState::Pending,
+            Some(_) => LetterState::Dead,
+            None if facts.letters_away.is_some() => LetterState::Unknown,
+            None => LetterState::Absent,
+        };
         let mut last_call = None;
         for past in &facts.past {
             match &past.event.what {
@@ -180,6 +216,11 @@ impl JobOutcome {
                 self.add_letter(letter.attempts, &letter.error);
                 self.finished = Some(Moment(letter.id.timestamp));
             }
+            Verdict::Retried(letter) => {
+                self.add_letter(letter.attempts, &letter.error);
+                self.due = letter.retry.map(|(due, _)| due).filter(|_| self.state == JobState::Retrying);
+            }
+            Verdict::Cancelled { at } => self.finished = *at,
             Verdict::LetterRemoved(letter) => {
                 let is_accepted = letter.removal == Some(Removal::Accepted);
                 self.add_letter(letter.attempts.saturating_add(is_accepted.into()), &letter.error);
@@ -247,11 +288,13 @@ fn state_of(facts: &Facts, verdict: &Verdict) -> (JobState, Option<&'static str>
         Verdict::Waiting(wait) => of_waiting(facts, wait),
         Verdict::DeadLettered(letter) if is_replay_forgotten(facts, letter) => unknown,
         Verdict::DeadLettered(_) | Verdict::LetterAway { .. } => (JobState::Dead, None),
+        Verdict::Retried(letter) => of_retried(facts, letter),
+        Verdict::Cancelled { .. } => skipped(CANCELLED),
         Verdict::LetterGone { .. } => (JobState::Dead, Some("letter_gone")),
         Verdict::LetterRemoved(letter) => match letter.removal {
             Some(Removal::Accepted) => consumed,
             Some(Removal::Dropped) => (JobState::Dead, Some("letter_gone")),
-            None => unknown,
+            _ => unknown,
         },
         Verdict::PassedOver { by: Mover::Task(Stale::Missed), .. } => skipped("missed"),
         Verdict::PassedOver { by: Mover::Task(_), .. } => skipped("expires"),
@@ -277,6 +320,11 @@ fn is_certainly_excluded(facts: &Facts) -> bool {
     !facts.standing.as_ref().is_some_and(may_be_finished) || facts.was_skipped() || (facts.was_excluded && facts.knows_filters)
 }
 
+fn of_retried(facts: &Facts, letter: &Letter) -> (JobState, Option<&'static str>) {
+    let has_waited = letter.retry.is_some_and(|(due, has_failed)| has_failed || due > Moment::now());
+    (if has_waited { JobState::Retrying } else { JobState::Queued }, common_obstacle(facts).map(Reason::name))
+}
+
 fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
     let doubt = facts.standing.as_ref().and_then(|standing| standing.doubt);
     let reason = match wait.reason {
@@ -288,7 +336,7 @@ fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
         other => Some(other.name()),
     };
     match facts.own_obstacle() {
-        Some(own) if own.state == MessageState::Blocked => (JobState::Dead, Some("blocked")),
+        Some(own) if own.state == MessageState::Blocked => (JobState::Dead, Some(BLOCKED)),
         Some(own) if own.state == MessageState::DeadLettering => (JobState::Dead, Some("dead_letter_queue")),
         _ if doubt == Some(StandingDoubt::Running) => (JobState::Running, reason),
         Some(own) if own.attempts > 0 || own.uncounted > 0 || own.is_postponed => (JobState::Retrying, reason),

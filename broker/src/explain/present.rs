@@ -64,7 +64,7 @@ pub fn state_of(subscription: &Subscription, partition: i16, id: MessageId, lett
     let mut facts = facts_with(standing, subscription, subject);
     subject.add_past(&mut facts, subscription, &[]);
     facts.wanted = Some(true);
-    facts.letter = letter.then(|| super::facts::Letter { id: MessageId::MAX, attempts: 1, error: String::new() });
+    facts.letter = letter.then(|| super::facts::Letter { id: MessageId::MAX, attempts: 1, error: String::new(), retry: None });
     super::verdict::explanation(&facts).name()
 }
 

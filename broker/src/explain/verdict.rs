@@ -8,7 +8,9 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
 use super::facts::{Facts, Held, Letter, Past};
+use crate::catalog::letter_format::Removal;
 use crate::peer::calls::FormerLetter;
+use crate::subscription::StandingDoubt;
 use crate::subscription::{Call, InFlightCall, MessageState, Mover, Obstacle, Standing, What};
 use crate::time::Moment;
 
@@ -37,6 +39,12 @@ pub(super) enum Verdict {
     /// It went before it could be delivered.
     Gone(MissingReason),
     DeadLettered(Letter),
+    /// It was dead-lettered, and `retry` has given it new attempts.
+    Retried(Letter),
+    /// The time is unknown until it has left its lane.
+    Cancelled {
+        at: Option<Moment>,
+    },
     /// It was dead-lettered; whether the letter is still there cannot be told.
     LetterAway {
         at: Moment,
@@ -150,6 +158,9 @@ pub(super) fn explanation(facts: &Facts) -> Verdict {
     if standing.is_finished || (standing.doubt.is_some() && has_ended_since(facts, standing.replayed)) {
         return finished(facts, standing);
     }
+    if standing.is_cancelled && standing.doubt != Some(StandingDoubt::Running) {
+        return Verdict::Cancelled { at: None };
+    }
     // A replayed message that can no longer be sent keeps its earlier ending.
     if (facts.wanted == Some(false) || facts.gone.is_some()) && facts.past.iter().any(|past| is_own_ending(facts, past)) {
         return finished(facts, standing);
@@ -175,7 +186,7 @@ pub(super) fn has_ended_since(facts: &Facts, replayed: Option<Moment>) -> bool {
 
 fn unread(facts: &Facts) -> Verdict {
     match (&facts.letter, facts.held) {
-        (Some(letter), _) => Verdict::DeadLettered(letter.clone()),
+        (Some(letter), _) => of_letter(letter),
         // Nobody reads the partition because nobody can.
         (None, Some(Held::Broken)) => Verdict::Waiting(Wait::for_all(Reason::Broken)),
         // The subscriber may have read the partition earlier.
@@ -204,7 +215,7 @@ fn finished(facts: &Facts, standing: &Standing) -> Verdict {
     let before_that = facts.past.get(..missed.unwrap_or(facts.past.len())).unwrap_or_default();
     let ending = before_that.iter().rev().find_map(|past| ended(facts, past));
     if let Some(letter) = facts.letter.as_ref().filter(|letter| !is_outdated(letter, ending.as_ref())) {
-        return Verdict::DeadLettered(letter.clone());
+        return of_letter(letter);
     }
     // A seek does not undo a run, so an ending counts even if the message was replayed and then skipped.
     let interruptions = newest_first().filter(|past| matches!(past.event.what, What::Skipped { by: Mover::Interruption, .. }));
@@ -221,12 +232,22 @@ fn finished(facts: &Facts, standing: &Standing) -> Verdict {
     if facts.was_excluded || facts.past.iter().any(|past| !past.carried && call_that_consumed(facts.id, past).is_some()) {
         return Verdict::Filtered { then: true };
     }
-    facts.former_letter.clone().map_or(Verdict::BelowCheckpoint, Verdict::LetterRemoved)
+    of_former_letter(facts).unwrap_or(Verdict::BelowCheckpoint)
 }
 
-/// Whether the message has succeeded since, so that its letter is about to be removed.
+fn of_letter(letter: &Letter) -> Verdict {
+    if letter.retry.is_some() { Verdict::Retried(letter.clone()) } else { Verdict::DeadLettered(letter.clone()) }
+}
+
+/// Whether the message has succeeded or was cancelled since, so that its letter is about to be removed.
 fn is_outdated(letter: &Letter, ending: Option<&Verdict>) -> bool {
-    matches!(ending, Some(Verdict::Delivered { at, .. } | Verdict::Redriven { at, .. }) if at.0 > letter.id.timestamp)
+    matches!(ending, Some(Verdict::Delivered { at, .. } | Verdict::Redriven { at, .. } | Verdict::Cancelled { at: Some(at) }) if at.0 > letter.id.timestamp)
+}
+
+fn of_former_letter(facts: &Facts) -> Option<Verdict> {
+    let letter = facts.former_letter.clone()?;
+    let is_cancelled = letter.removal == Some(Removal::Cancelled);
+    Some(if is_cancelled { Verdict::Cancelled { at: Some(Moment(letter.removed_ms)) } } else { Verdict::LetterRemoved(letter) })
 }
 
 fn call_that_consumed(id: MessageId, past: &Past) -> Option<&Call> {
@@ -239,12 +260,14 @@ fn call_that_consumed(id: MessageId, past: &Past) -> Option<&Call> {
 /// The end of the message itself.
 fn ended(facts: &Facts, past: &Past) -> Option<Verdict> {
     let at = past.event.at;
-    if let What::Buried { .. } = past.event.what {
+    if let What::Skipped { by: Mover::Cancel, .. } = past.event.what {
+        return Some(Verdict::Cancelled { at: Some(at) });
+    } else if let What::Buried { .. } = past.event.what {
         let is_away = facts.letters_away.is_some();
         return Some(if is_away {
             Verdict::LetterAway { at }
         } else {
-            facts.former_letter.clone().map_or(Verdict::LetterGone { at }, Verdict::LetterRemoved)
+            of_former_letter(facts).unwrap_or(Verdict::LetterGone { at })
         });
     }
     let call = call_that_consumed(facts.id, past).filter(|_| past.carried)?.clone();
@@ -308,6 +331,13 @@ fn waiting(facts: &Facts, standing: &Standing) -> Wait {
         .or_else(|| by_endpoint(facts, standing))
         .or_else(|| by_failure(facts, standing, behind))
         .unwrap_or_else(|| by_others(facts, standing, behind))
+}
+
+/// What keeps even a message that has no place in a lane from being sent.
+pub(super) fn common_obstacle(facts: &Facts) -> Option<Reason> {
+    let standing = facts.standing.as_ref()?;
+    let wait = by_order(facts).or_else(|| by_topic(facts, standing)).or_else(|| by_endpoint(facts, standing))?;
+    Some(wait.reason)
 }
 
 fn by_order(facts: &Facts) -> Option<Wait> {

@@ -19,6 +19,7 @@ fn id(ms: i64) -> MessageId {
 
 fn standing(checkpoint: i64) -> Standing {
     Standing {
+        is_cancelled: false,
         is_finished: checkpoint >= 10,
         doubt: None,
         replayed: None,
@@ -194,7 +195,7 @@ fn what_is_not_wanted_waits_for_nothing() {
 
 #[test]
 fn a_letter_tells_more_than_the_checkpoint() {
-    let letter = Some(Letter { id: id(99), attempts: 4, error: "no".to_owned() });
+    let letter = Some(Letter { id: id(99), attempts: 4, error: "no".to_owned(), retry: None });
     let dead = |checkpoint| Facts { letter: letter.clone(), ..facts(checkpoint) };
     assert_eq!(state(&dead(20)), "dead_lettered");
     assert_eq!(state(&Facts { standing: None, ..dead(20) }), "dead_lettered", "of one that was deleted");
@@ -288,7 +289,7 @@ fn the_present_filter_is_no_evidence_for_a_message_that_may_be_finished() {
 
 #[test]
 fn without_a_history_a_letter_does_not_tell_how_a_later_replay_has_ended() {
-    let letter = Letter { id: id(30), attempts: 1, error: "no".to_owned() };
+    let letter = Letter { id: id(30), attempts: 1, error: "no".to_owned(), retry: None };
     let dead = Facts { letter: Some(letter), lacks_history: true, ..facts(20) };
     let replayed = |at| with(dead.clone(), |_, s| s.replayed = Some(Moment(at)));
     let buried = past(What::Buried { id: id(10), attempts: 1, error: "no".into() });
@@ -411,7 +412,7 @@ fn any(random: &mut fastrand::Rng) -> Facts {
         window_is_full: maybe(random, 8),
         standing: (!maybe(random, 10)).then_some(standing),
         past: (0..random.usize(0..5)).map(|_| any_past(random)).collect(),
-        letter: maybe(random, 8).then(|| Letter { id: id(99), attempts: 1, error: String::new() }),
+        letter: maybe(random, 8).then(|| Letter { id: id(99), attempts: 1, error: String::new(), retry: None }),
         first: maybe(random, 2).then(|| id(random.i64(1..11))),
         ahead: random.u64(0..3),
         last_error: maybe(random, 2).then(|| "no".to_owned()),

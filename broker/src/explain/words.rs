@@ -61,12 +61,12 @@ impl Verdict {
             Self::Delivered { .. } | Self::Committed { .. } => "delivered",
             Self::Redriven { .. } | Self::LetterRemoved(FormerLetter { removal: Some(Removal::Accepted), .. }) => "redriven",
             Self::InFlight(_) => "in_flight",
-            Self::Waiting(_) => "waiting",
+            Self::Waiting(_) | Self::Retried(_) => "waiting",
             Self::Filtered { .. } => "filtered",
             Self::Gone(why) => of_gone(*why),
             Self::DeadLettered(_) | Self::LetterAway { .. } => "dead_lettered",
             Self::LetterGone { .. } | Self::LetterRemoved(_) => "letter_gone",
-            Self::PassedOver { .. } => "passed_over",
+            Self::PassedOver { .. } | Self::Cancelled { .. } => "passed_over",
             Self::BelowCheckpoint => "below_checkpoint",
             Self::BeforeStart => "before_start",
             Self::NotRead => "not_read",
@@ -117,7 +117,8 @@ pub(super) fn standing(subscriber: &[u8], facts: &Facts, verdict: &Verdict) -> T
             told.ahead = Some(i64::try_from(facts.ahead).unwrap_or(i64::MAX));
             told.wait_ms = wait.wait.map(|wait| i64::try_from(wait.as_millis()).unwrap_or(i64::MAX));
         }
-        Verdict::DeadLettered(letter) => {
+        Verdict::Cancelled { at } => told.time = at.map(|at| at.to_string()),
+        Verdict::DeadLettered(letter) | Verdict::Retried(letter) => {
             told.attempts = Some(count(letter.attempts));
             told.last_error = Some(letter.error.clone());
         }
@@ -218,6 +219,12 @@ fn text(facts: &Facts, verdict: &Verdict, content: Content) -> String {
                 content.error(&letter.error)
             )
         }
+        Verdict::Retried(letter) => {
+            let due = letter.retry.map_or(Moment(letter.id.timestamp), |(due, _)| due);
+            format!("dead-lettered, then retried: its next attempt is due at {due}; last error: {}", content.error(&letter.error))
+        }
+        Verdict::Cancelled { at: Some(at) } => format!("cancelled at {at}"),
+        Verdict::Cancelled { at: None } => "cancelled".to_owned(),
         Verdict::LetterAway { at } => format!("dead-lettered at {at}"),
         Verdict::LetterGone { at } => format!("dead-lettered at {at}; the dead letter has since been dropped or has expired"),
         Verdict::LetterRemoved(letter) => removed(letter, content),
@@ -240,7 +247,7 @@ fn removed(letter: &FormerLetter, content: Content) -> String {
     let how = match letter.removal {
         Some(Removal::Accepted) => "redriven and accepted",
         Some(Removal::Dropped) => "dropped",
-        None => "dropped or redriven",
+        _ => "dropped or redriven",
     };
     let tries = attempts(letter.attempts);
     format!(

@@ -9,6 +9,7 @@ use hqueue_protocol::server::{Call, Reply, ReplyFuture};
 use super::{codec, is};
 use crate::api::{Api, RequestContext};
 use crate::cluster::Greet;
+use crate::peer::job_calls;
 use crate::peer::{JsonArgs, JsonCall, calls};
 
 /// The caller is known to be a broker.
@@ -45,13 +46,17 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
     answer! {
         calls::AwaitMessages => poller.await_local,
         calls::CancelOwnedPuts => delayed_jobs.cancel_local,
+        job_calls::ChangeLetters => messages.change_letters,
+        job_calls::ChangeOwnedJob => job_changes.change_local,
         calls::CommandJobs => selected_jobs.command_local,
         calls::CountWaits => resumes.count_waits,
+        job_calls::FindCandidates => job_list.find_local,
         calls::FindFormerLetters => messages.find_former_letters,
         calls::FindPassed => registrations.find_passed,
         calls::ForgetWaiting => leftovers.forget_local,
         calls::InterruptOwnedKey => job_commands.interrupt_key_local,
         calls::Narrowing => registrations.count_skipped,
+        job_calls::OfferRetries => messages.offer_retries,
         calls::ReadAttempts => attempts.list_local,
         calls::ReadDelayed => delayed.read,
         calls::ReadEvidence => subscriptions.evidence_local,

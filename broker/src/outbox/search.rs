@@ -93,7 +93,7 @@ async fn search_delayed(target: &Target<'_>, due: &BTreeSet<i64>, missing: &mut 
 }
 
 async fn stamp_of(target: &Target<'_>, handle: Handle) -> Result<Option<Vec<u8>>, Refusal> {
-    let question = ReadDelayed { queue: target.queue.name.to_string(), handle: handle.to_string(), limit: 1 };
+    let question = ReadDelayed { queue: target.queue.name.to_string(), handle: handle.to_string(), limit: 1, skip: 0 };
     match target.api.delayed().read(target.context, question).boxed().await {
         Ok(put) => Ok(put.decode()?.messages().find_map(|message| message.ok()?.header(STAMP_HEADER)).map(<[u8]>::to_vec)),
         Err(refusal) if refusal.is_not_found() => Ok(None),

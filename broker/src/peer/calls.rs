@@ -13,6 +13,9 @@ use hqueue_protocol::rpc::{self, Method};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::job_calls::{
+    Attempted, Candidates, ChangeLetters, ChangeOwnedJob, ChangedJob, ChangedLetters, FindCandidates, OfferRetries,
+};
 use super::json_call::{JsonArgs, Question};
 use super::registration_args::RegistrationArgs;
 use crate::catalog::letter_format::Removal;
@@ -49,6 +52,11 @@ questions! {
     AwaitMessages = "awaitMessages" -> Vec<i16>;
     /// The answer is the number of messages that were still pending.
     CancelOwnedPuts = "cancelOwnedPuts" -> u64;
+    ChangeLetters = "changeLetters" -> ChangedLetters;
+    ChangeOwnedJob = "changeOwnedJob" -> ChangedJob;
+    FindCandidates = "findCandidates" -> Candidates;
+    /// The answer has the progress of each offer, in their order.
+    OfferRetries = "offerRetries" -> Vec<Attempted>;
     CommandJobs = "commandJobs" -> Affected;
     CountWaits = "countWaits" -> u64;
     FindFormerLetters = "findFormerLetters" -> Vec<FormerLetter>;
@@ -187,6 +195,9 @@ pub struct ReadDelayed {
     pub queue: String,
     pub handle: String,
     pub limit: usize,
+    /// How many of its messages to leave out. Brokers up to 0.1.5 ignore it.
+    #[serde(default)]
+    pub skip: usize,
 }
 
 /// Acts on the put that has a name in one partition.
@@ -282,6 +293,11 @@ pub enum JobCommand {
     Count,
     Skip,
     Resume,
+    /// Brokers up to 0.1.5 do not have the following ones.
+    CountWaiting,
+    Cancel,
+    /// Like `Cancel`, without counting the jobs.
+    CancelAgain,
 }
 
 /// The result of a [`JobCommand`].

@@ -6,6 +6,7 @@
 pub mod calls;
 mod client;
 mod evidence;
+pub mod job_calls;
 mod json_call;
 mod registration_args;
 mod routing;

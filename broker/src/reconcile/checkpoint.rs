@@ -96,7 +96,8 @@ impl CheckpointSlot {
                 tracing::warn!(event = "store_behind_checkpoint", "consumed messages are missing: {warning}");
             }
         }
-        target.queue.store.raise_ids(self.partition, checkpoint.id)?;
+        let floor = if worker.is_none() { id_floor(checkpoint, &node.payload, last) } else { checkpoint.id };
+        target.queue.store.raise_ids(self.partition, floor)?;
         self.stored = Some(checkpoint);
         if let Some(worker) = &worker {
             worker.recognise(checkpoint, &node.payload);
@@ -195,4 +196,10 @@ pub(super) fn check_plausible(checkpoint: Checkpoint, last: Option<MessageId>) -
         return Err(format!("the checkpoint {id} seems to be in seconds: write {}000, or 0 to replay everything", id.timestamp));
     }
     Ok(checkpoint)
+}
+
+/// New ids have to be above this one. If the log has lost its end, a stored skip or cancellation could otherwise discard new jobs.
+pub(super) fn id_floor(checkpoint: Checkpoint, payload: &[u8], last: Option<MessageId>) -> MessageId {
+    let discarded = Progress::from_payload(payload, checkpoint.id).last_discarded();
+    discarded.filter(|id| check_plausible(Checkpoint::at(*id), last).is_ok()).map_or(checkpoint.id, |id| id.max(checkpoint.id))
 }

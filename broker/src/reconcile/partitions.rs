@@ -5,6 +5,7 @@ use hqueue_metadata::{Assignment, Checkpoint, MetadataStore, paths};
 use hqueue_storage::admin::StoreAdmin;
 use std::sync::Arc;
 
+use super::checkpoint::id_floor;
 use super::checkpoint::{check_plausible, resolve_new};
 use super::former_owners;
 use super::handover::{Handover, Reason};
@@ -202,7 +203,7 @@ impl<'a> Partitions<'a> {
         let metadata = MetadataStore::new(Arc::clone(&claims.coordinator));
         for (_, node) in metadata.checkpoint_nodes(self.queue.name.as_str(), partition).await? {
             if let Ok(checkpoint) = Checkpoint::from_payload(&node.payload, node.version).and_then(|c| check_plausible(c, None)) {
-                self.queue.store.raise_ids(partition, checkpoint.id)?;
+                self.queue.store.raise_ids(partition, id_floor(checkpoint, &node.payload, None))?;
             }
         }
         Ok(())

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::handover::Reason;
 use super::subscribers::Subscribers;
 use super::{Reconciler, drain, exclusive};
+use crate::catalog::letter_format::is_dead_letter_queue;
 use crate::catalog::{Change, Inbox, Loss, Queue, StopRequest, store_spec};
 use crate::cluster::Pace;
 use crate::memory::{Charge, Size};
@@ -72,6 +73,9 @@ impl<'a> QueueReconciler<'a> {
                 continue;
             }
             registry.end_pass(&self.name, result.clone().err());
+            if is_dead_letter_queue(&self.name) {
+                registry.has_retries.notify_one();
+            }
             // A failure is retried by a full pass, and only a full pass cancels the retry.
             if is_full || (result.is_err() && retry_at.is_none()) {
                 let delay = pace.after(&result.map_err(|refusal| format!("queue {}: {refusal}", self.name)));

@@ -36,6 +36,7 @@ pub(super) async fn run(registry: Arc<QueueRegistry>) {
         tokio::time::sleep(INTERVAL).await;
         let queues = registry.queues();
         letters.check(&queues).await;
+        registry.has_retries.notify_one();
         for queue in queues {
             for subscription in queue.subscriptions() {
                 check(&queue, &subscription).await;

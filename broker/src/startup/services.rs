@@ -15,7 +15,7 @@ use super::secure_start::secure_server;
 use crate::api::{AccessControl, Api, BrokerIdentity, Context, Notifier};
 use crate::catalog::QueueRegistry;
 use crate::cluster::{ClockKeeper, Lease, retry_startup};
-use crate::dead_letters::DeadLetters;
+use crate::dead_letters::{DeadLetters, Retries};
 use crate::gateway::ThriftGateway;
 use crate::memory::{MemoryBudgets, Use};
 use crate::peer::{OtherOwners, Router};
@@ -76,7 +76,8 @@ impl Services {
         let router = Arc::new(Router::new(Arc::clone(&registry), placement.clone(), Lease::new(&**metadata.coordinator())));
         let checkpoints =
             Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), placement.cluster().is_some(), scope.clone()));
-        let dead_letters = Arc::new(DeadLetters::new(Arc::clone(&registry), Arc::clone(&router), metadata.clone()));
+        let dead_letters = DeadLetters::new(Arc::clone(&registry), Arc::clone(&router), metadata.clone());
+        Retries::start(dead_letters.clone(), memory.budget(Use::Redrives), scope);
         let allow = push.allow.clone().unwrap_or_default();
         let attached = Arc::<AttachedConsumers>::default();
         let calls = Arc::new(CallLog::new(memory.plan.max(Use::FailedAttempts)));
@@ -85,7 +86,7 @@ impl Services {
             footprint: Arc::clone(&memory.footprint),
             metadata: metadata.clone(),
             checkpoints: Arc::clone(&checkpoints),
-            letters: dead_letters,
+            letters: Arc::new(dead_letters.clone()),
             owners: OtherOwners::in_cluster(&registry, &router),
             budget: Arc::clone(&memory.deliveries),
             task_rows: memory.budget(Use::TaskFigures),
@@ -121,6 +122,8 @@ impl Services {
             memory: memory.ledger.clone(),
             inspected: parking_lot::Mutex::default(),
             outboxes: Arc::default(),
+            dead_letters,
+            redrives: memory.budget(Use::Redrives),
             scope: scope.clone(),
         });
         let api = Arc::new(Api::new(&context, memory, allow, Arc::clone(&attached)));

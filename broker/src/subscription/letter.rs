@@ -9,6 +9,8 @@ use hqueue_delivery::{Topic, TopicId};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
+use crate::time::Moment;
+
 /// A message that could not be consumed, with the reason.
 #[derive(Clone, Debug)]
 pub struct DeadLetter {
@@ -54,6 +56,11 @@ pub trait DeadLetterBox: Debug + Send + Sync + 'static {
     fn count_by_topic(&self, _queue: &str, _subscriber: &str) -> LetterCounts {
         LetterCounts::new()
     }
+
+    /// A subscriber's dead jobs that are being retried. Empty unless this broker owns the dead-letter queue.
+    fn retry_load(&self, _queue: &str, _subscriber: &str) -> Vec<RetryLoad> {
+        Vec::new()
+    }
 }
 
 pub type LetterCounts = BTreeMap<TopicId, LetterCount>;
@@ -64,6 +71,20 @@ pub struct LetterCount {
     /// `None` if there were too many topics to keep its name.
     pub topic: Option<Arc<Topic>>,
     pub letters: u64,
+}
+
+/// The jobs of one task in one partition that are being retried.
+#[derive(Clone, Debug)]
+pub struct RetryLoad {
+    pub partition: i16,
+    pub topic_id: TopicId,
+    /// `None` if there were too many topics to keep its name.
+    pub topic: Option<Arc<Topic>>,
+    pub due: u64,
+    pub running: u64,
+    pub waiting: u64,
+    /// When the first of the `due` ones became due.
+    pub due_since: Option<Moment>,
 }
 
 /// A shared box.

@@ -80,7 +80,7 @@ pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS, TRUSTS_NAMES
 pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
 pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};
-pub use letter::{DeadLetter, DeadLetterBox, LetterCounts};
+pub use letter::{DeadLetter, DeadLetterBox, LetterCounts, RetryLoad};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
 pub use records::{FailureRows, Janitor, RecordTable};
@@ -89,7 +89,7 @@ pub use report::{
     Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, Failures, FoundJobs, InFlightCall, Job, Jobs,
     LogEntry, Mover, Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
 };
-pub use report::{AttemptCursor, Journal, MAX_TASK_ROWS, StandingDoubt, StoredPast, TaskRow, keep_newest};
+pub use report::{AttemptCursor, Journal, MAX_TASK_ROWS, StandingDoubt, StoredPast, TaskRow, Trace, Traces, keep_newest};
 pub use resumes::ResumeVia;
 pub use status::{Status, SubscriptionState};
 pub use subscription::{Subscription, TASK_SUBSCRIBER, is_for_workers};
@@ -100,7 +100,7 @@ pub use trend::Trend;
 #[cfg(test)]
 pub use worker::STATES_BUILT;
 pub use worker::{
-    Commands, Interrupted, KeyUnskippable, LagDetail, MeasuredLag, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention,
-    SeekPlan, Selected, SkippedKey, SubscriptionWorker, TaskWorkload, Unfinished, Uninterrupted, Unreplayable, Unskippable,
-    Workload, list_jobs,
+    Cancelled, Commands, Interrupted, KeyUnskippable, LagDetail, MeasuredLag, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE,
+    Retention, SeekPlan, Selected, SkippedKey, SubscriptionWorker, TaskWorkload, Uncancelled, Unfinished, Uninterrupted,
+    Unreplayable, Unskippable, Workload, list_jobs,
 };

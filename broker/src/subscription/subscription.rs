@@ -17,6 +17,7 @@ use super::endpoint::{Endpoint, EndpointGroup, EndpointSet, Source};
 use super::gate::Gate;
 use super::health::Evidence;
 use super::letter::LetterCounts;
+use super::letter::RetryLoad;
 use super::parts::{BrokerParts, QueueParts, assemble};
 use super::report::{Calls, Reporter};
 use super::resumes::{ResumeVia, Resumes};
@@ -370,11 +371,20 @@ impl Subscription {
 
     /// Its stored dead letters by task, if this broker owns them and the subscriber may be one for tasks.
     pub fn letters_by_task(&self) -> LetterCounts {
-        let Reporter { queue, name, tasks, .. } = self.reporter();
+        let Reporter { queue, name, .. } = self.reporter();
+        if self.may_have_tasks() { self.context.letters.count_by_topic(queue, name) } else { LetterCounts::new() }
+    }
+
+    pub fn may_have_tasks(&self) -> bool {
         // Workers do not attach to a broker without partitions, which therefore cannot tell.
         let has_partitions = !self.workers.read().is_empty();
-        let may_have_tasks = tasks.is_enabled() || (!has_partitions && self.record.lock().addresses.is_empty());
-        if may_have_tasks { self.context.letters.count_by_topic(queue, name) } else { LetterCounts::new() }
+        self.reporter().tasks.is_enabled() || (!has_partitions && self.record.lock().addresses.is_empty())
+    }
+
+    /// Its dead jobs that are being retried, if this broker owns their letters.
+    pub fn retry_load(&self) -> Vec<RetryLoad> {
+        let Reporter { queue, name, .. } = self.reporter();
+        self.context.letters.retry_load(queue, name)
     }
 
     fn update_roster(&self) {

@@ -313,7 +313,8 @@ impl Schedule {
         for (put, body) in puts.iter().zip(&bodies) {
             recurring.extend(put.recurrence().map(|_| (put, body.clone())));
         }
-        let messages = if puts.is_empty() || is_unplanned { 0 } else { self.append(&puts, bodies, now_ms).await? };
+        let messages =
+            if puts.is_empty() || is_unplanned { 0 } else { self.append(&puts, bodies, now_ms, self.order.is_shifted()).await? };
         let _memory = memory.filter(|_| !recurring.is_empty());
         let mut update = Update::of(State { intent: None, ..self.state });
         puts.iter().for_each(|put| update.remove(put));
@@ -330,6 +331,18 @@ impl Schedule {
             idempotency::expire(&self.rows, self.key_time_ms(now_ms), &mut update).await?;
         }
         self.upcoming.advance(first_left);
+        self.commit(update).await.map(|()| messages)
+    }
+
+    /// Releases one pending put at once, whenever it is due. Returns the number of messages, which is 0 for a recurring put.
+    #[doc(hidden)]
+    pub async fn release_early(&mut self, handle: Handle, now_ms: i64) -> Result<usize, StoreError> {
+        let Some(put) = self.rows.put_at(handle).await?.filter(|put| put.recurrence().is_none()) else { return Ok(0) };
+        let puts = std::slice::from_ref(&put);
+        let bodies = self.rows.bodies(puts).await?;
+        let messages = self.append(puts, bodies, now_ms, true).await?;
+        let mut update = Update::of(State { intent: None, ..self.state });
+        update.remove(&put);
         self.commit(update).await.map(|()| messages)
     }
 
@@ -402,8 +415,14 @@ impl Schedule {
         expiry_ms.saturating_add(KEY_SWEEP_MS).max(self.keep_keys_until_ms)
     }
 
-    /// Records the intent, and appends the messages durably.
-    async fn append(&mut self, puts: &[DelayedPut], bodies: Vec<Bytes>, now_ms: i64) -> Result<usize, StoreError> {
+    /// Records the intent, and appends the messages durably. `may_overtake`: the puts need not be the first pending ones.
+    async fn append(
+        &mut self,
+        puts: &[DelayedPut],
+        bodies: Vec<Bytes>,
+        now_ms: i64,
+        may_overtake: bool,
+    ) -> Result<usize, StoreError> {
         let mut batch = PutBatch::with_capacity(puts.len(), puts.iter().map(|put| put.bytes as usize).sum());
         for body in bodies {
             self.for_each_message(body, |message| {
@@ -413,7 +432,7 @@ impl Schedule {
         let (partition, messages) = (self.rows.partition(), batch.count());
         let committed = self.store.committed(partition)?;
         let after = committed.last.unwrap_or(MessageId::MIN);
-        let first = puts.first().map(|put| put.handle).filter(|_| self.order.is_shifted());
+        let first = puts.first().map(|put| put.handle).filter(|_| may_overtake);
         let intent = Intent { puts: to_u32(puts.len()), after, next_number: committed.next_number, at_ms: now_ms, first };
         self.failed_append = Some(IdRuns::default());
         self.commit(Update::of(State { intent: Some(intent), ..self.state })).await?;

@@ -1,4 +1,4 @@
-//! Moves lanes into the pools of their topics, unless their first messages have been skipped.
+//! Moves lanes into the pools of their topics, unless their first messages have been skipped or cancelled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,16 @@ pub fn is_ahead_of_line(lanes: &Lanes, id: LaneId) -> bool {
 /// messages of a parallel key or a loose lane go there alone, so that the others can pass them.
 pub fn label(lanes: &mut Lanes, bodies: &mut Bodies, id: LaneId) -> Option<()> {
     let lane = lanes.get(id)?;
-    if !lanes.skips().all().is_empty() {
+    if !lanes.skips().is_empty() {
+        let head = lane.backlog.head();
+        let topic = topic_of(head.first, lanes, bodies)?;
+        let is_cancelled = |message: &StoredMessage<'_>| *message.topic == *topic.name && lanes.skips().cancels(message);
+        if let to @ 1.. = end_of_alike(std::iter::once(head), bodies, is_cancelled) {
+            let run = head.below(to);
+            bodies.take(run.first, run.count, usize::MAX);
+            skips::finish_cancelled(lanes, id, run, topic.id);
+            return Some(());
+        }
         let runs = lane.backlog.front().iter().take(MAX_RUNS).copied();
         if let to @ 1.. = end_of_alike(runs, bodies, |message| lanes.skips().covers(message)) {
             for run in lane.backlog.front_below(to) {

@@ -16,7 +16,7 @@ pub enum Finding {
     Send(TaskPolicy),
     /// The same, unless a later occurrence of this schedule is waiting.
     SendIfLatest(TaskPolicy, TopicId, Schedule),
-    /// The topic is paused or is not one of this worker's, or an operator has skipped the message.
+    /// The topic is paused or is not one of this worker's, or the message was skipped or cancelled.
     Wait,
     Expired(TopicId),
 }
@@ -34,11 +34,7 @@ impl<'a> Screen<'a> {
     pub fn new(lanes: &'a Lanes, recipient: Recipient<'a>) -> Option<Self> {
         let roster = lanes.roster();
         let skips = lanes.skips();
-        (recipient.tasks.is_some() || !roster.paused.is_empty() || !skips.all().is_empty()).then_some(Self {
-            roster,
-            skips,
-            recipient,
-        })
+        (recipient.tasks.is_some() || !roster.paused.is_empty() || !skips.is_empty()).then_some(Self { roster, skips, recipient })
     }
 
     /// The finding for a run's first message, and how many in a row have it. It is `None` if that body is not in memory.

@@ -52,6 +52,8 @@ pub enum FailureOrigin {
     /// A call whose push has said that a failure is not final, although no further attempt is left.
     CallWithPromisedRetry,
     Redrive,
+    /// One of the new attempts that `retry` has given to a dead job.
+    Retry,
     /// A worker has reported it to the partition's next owner. `has_letter`: the former owner has stored the message's dead letter.
     Report {
         has_letter: bool,
@@ -157,6 +159,8 @@ impl FailureFacts {
         match self.origin {
             // A redrive is one attempt, whoever is to blame for its failure.
             FailureOrigin::Redrive => false,
+            // Its letter stays whatever happens, so an outage can lose nothing.
+            FailureOrigin::Retry => false,
             // The former owner may have counted an earlier attempt, and the reports of later ones build on that.
             FailureOrigin::Report { has_letter } if has_letter || !self.is_last() => false,
             // A task that sets its own number of attempts has asked for its dead letters.

@@ -17,7 +17,7 @@ mod wake;
 #[cfg(any(test, feature = "checks"))]
 pub use judge::FORGIVES_LAST_ATTEMPTS;
 pub use judge::{AttemptLimit, FailureCause, FailureFacts, FailureOrigin, Grounds, Verdict, judge};
-pub use poison::{Letter, Poison};
+pub use poison::{Letter, Poison, SKIPPED};
 pub use replies::Replies;
 pub use retry::{MAX_OUTAGE_DELAY, RetryState};
 pub use wake::{wake, wake_all};

@@ -10,7 +10,8 @@ use crate::ids::{Mark, Ordinal, Run, id_of, ordinal};
 use crate::lanes::{Calls, Class, GIVEN_UP, Kind, Lane, LaneId, Lanes};
 use crate::tasks::TaskPolicy;
 
-pub(super) const SKIPPED: &str = "skipped by an operator";
+/// The error of a message that an operator has set aside.
+pub const SKIPPED: &str = "skipped by an operator";
 
 /// A dead letter that has to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]

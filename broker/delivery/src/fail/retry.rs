@@ -84,6 +84,19 @@ impl RetryState {
         Backoff::new(self.min, self.max).jittered(attempts, self.random.f64())
     }
 
+    /// The same under a task's policy.
+    pub fn delay_of(&mut self, task: &TaskPolicy, attempts: u32) -> Duration {
+        let (min, max) = self.limits(task);
+        Backoff::new(min, max).jittered(attempts, self.random.f64())
+    }
+
+    /// A task may set only one of the two limits, which then moves the other.
+    fn limits(&self, task: &TaskPolicy) -> (Duration, Duration) {
+        let min = task.retry_min.unwrap_or(self.min.min(task.retry_max.unwrap_or(Duration::MAX)));
+        let max = task.retry_max.unwrap_or(self.max.max(task.retry_min.unwrap_or_default()));
+        (min, max)
+    }
+
     /// The backoff after failures that are the endpoint's.
     fn outage_backoff(&self) -> Backoff {
         Backoff::new(self.min, self.max.min(MAX_OUTAGE_DELAY))
@@ -233,9 +246,7 @@ impl RetryState {
             let longest = topic.and(task.retry_max).unwrap_or(Duration::MAX);
             self.miss(common, topic.map(|topic| (topic, own)), longest, now);
         }
-        // A task may set only one of the two limits, which then moves the other.
-        let min = task.retry_min.unwrap_or(self.min.min(task.retry_max.unwrap_or(Duration::MAX)));
-        let max = task.retry_max.unwrap_or(self.max.max(task.retry_min.unwrap_or_default()));
+        let (min, max) = self.limits(task);
         trouble.has_own_backoff = task.retry_min.is_some() || task.retry_max.is_some();
         // Every failure lengthens the backoff, so that it does not depend on which of them have evidence.
         let delay = if trouble.attempts == trouble.suspicion.failures {

@@ -1,10 +1,13 @@
-//! Makes dead letters of the jobs that an operator has skipped by task.
+//! Takes the jobs that were skipped by task, or cancelled, out of their lanes. Skipped jobs become dead letters.
 //!
 //! Lanes have only ids, so these jobs cannot all be found at once. Their selection is stored with the checkpoint instead, until that has
 //! passed them. `choose/screen.rs` keeps them out of every call, and `choose/label.rs` condemns those whose turn has come.
 //!
 //! Their turn may be far off, so the caller also looks for them in the log and [sweeps](sweep) them out of their lanes. A job that a
 //! sweep misses or leaves is still never sent.
+//!
+//! A cancelled job ends at once if it can. One that is in a call, or behind a dead letter, is condemned like a skipped one. The caller
+//! then finds it cancelled when it is about to store the letter.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +16,11 @@ use hqueue_protocol::stored::StoredMessage;
 
 use super::poison::{SKIPPED, condemn};
 use super::single::{self, Reach};
+use crate::ending::How;
+use crate::ids::Run;
 use crate::ids::{Ordinal, ordinal};
 use crate::lanes::{Calls, LaneId, Lanes};
+use crate::tasks::TopicId;
 
 /// The patches of this many lanes may exceed the memory, by about a megabyte.
 const MAX_SEARCHES: usize = 32;
@@ -32,6 +38,7 @@ pub struct SweepLimits {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Swept {
+    /// It has condemned or ended a job.
     pub has_condemned: bool,
     /// The messages for which the demand has to be repeated.
     pub left: Vec<MessageId>,
@@ -45,8 +52,14 @@ pub fn sweep(lanes: &mut Lanes, calls: &mut Calls, messages: &[StoredMessage<'_>
     let mut waiting = BTreeSet::new();
     let mut searches = 0;
     for message in messages {
-        let Some((id, lane)) = single::holder(lanes, message).filter(|_| lanes.skips().covers(message)) else { continue };
+        let Some((id, _)) = single::holder(lanes, message).filter(|_| lanes.skips().covers(message)) else { continue };
         let at = ordinal(message.id);
+        let is_cancelled = lanes.skips().cancels(message);
+        if is_cancelled && end_if_first(lanes, id, message) {
+            swept.has_condemned = true;
+            continue;
+        }
+        let Some(lane) = lanes.get(id) else { continue };
         if at < lane.dead_to() {
             continue;
         } else if waiting.contains(&id) {
@@ -54,7 +67,7 @@ pub fn sweep(lanes: &mut Lanes, calls: &mut Calls, messages: &[StoredMessage<'_>
             continue;
         }
         let is_next = lane.backlog.first_from(lane.dead_to()) == Some(at) && lane.backlog.is_known_to_hold(at);
-        if is_next || at < lanes.skips().cover_of(lane) {
+        if !is_cancelled && (is_next || at < lanes.skips().cover_of(lane)) {
             condemn_front(lanes, id, at + 1);
             swept.has_condemned = true;
             continue;
@@ -72,6 +85,9 @@ pub fn sweep(lanes: &mut Lanes, calls: &mut Calls, messages: &[StoredMessage<'_>
             single::interrupt(lanes, calls, message);
         }
         if may_proceed && reach == Reach::Ready {
+            if is_cancelled && let Some((own, _)) = lanes.at(at) {
+                end_if_first(lanes, own, message);
+            }
             swept.has_condemned = true;
         } else {
             searches += usize::from(reach == Reach::Piece);
@@ -91,4 +107,19 @@ pub fn condemn_front(lanes: &mut Lanes, id: LaneId, to: Ordinal) {
     lanes.update(id, |lane| condemn(lane, to, SKIPPED));
     // Otherwise a new filter could add other messages below `to`.
     lanes.touch(end.unwrap_or_default());
+}
+
+/// Ends a cancelled job if it is the first of a lane that is in no call.
+fn end_if_first(lanes: &mut Lanes, id: LaneId, message: &StoredMessage<'_>) -> bool {
+    let at = ordinal(message.id);
+    let first = lanes.get(id).filter(|lane| lane.flight.is_none()).and_then(|lane| lane.backlog.front().front().copied());
+    let Some(run) = first.filter(|run| run.first == at) else { return false };
+    finish_cancelled(lanes, id, run.below(at + 1), TopicId::of(message.topic));
+    true
+}
+
+/// Ends the first jobs of a lane, which are cancelled and have this topic.
+pub fn finish_cancelled(lanes: &mut Lanes, id: LaneId, run: Run, topic: TopicId) {
+    lanes.finish(id, run.end(), |_, _| ());
+    lanes.note_discarded(How::Cancelled(topic), run);
 }

@@ -1,4 +1,4 @@
-//! Selects jobs by their task and their key, and keeps the selections that an operator has skipped.
+//! Selects jobs by their task and their key.
 
 use hqueue_metadata::PendingSkip;
 use hqueue_protocol::id::MessageId;
@@ -14,9 +14,9 @@ use crate::tasks::TopicId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Selection(PendingSkip);
 
-/// The selections whose jobs become dead letters instead of being sent. `fail/skips.rs` explains how.
+/// Selections, of which no two have the same topic and key.
 #[derive(Clone, Debug, Default)]
-pub struct Skips(Vec<Selection>);
+pub struct Selections(Vec<Selection>);
 
 impl Selection {
     pub fn new(topic: Option<&[u8]>, key: Option<&[u8]>, last: MessageId) -> Self {
@@ -49,7 +49,7 @@ impl Selection {
     }
 }
 
-impl Skips {
+impl Selections {
     pub fn new(stored: &[PendingSkip]) -> Self {
         Self(stored.iter().copied().map(Selection).collect())
     }

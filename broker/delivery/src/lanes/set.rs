@@ -14,7 +14,7 @@ use super::lane::{Kind, Lane};
 use super::latecomers::Latecomers;
 use super::naming::{Group, LaneId, LaneMap};
 use super::pool::Pool;
-use super::selection::Skips;
+use super::skips::Skips;
 use super::sorting::Sorting;
 use super::turns::LeaderChoice;
 use super::unsorted::Unsorted;

@@ -93,6 +93,16 @@ impl Census {
         spans
     }
 
+    /// Leaves out the stored lanes whose place is before this id. It suits the listings that have only the first job of a lane.
+    pub fn skip_to(&mut self, id: MessageId) {
+        self.next_lane = self.next_lane.map(|next| next.max((ordinal(id), 0)));
+    }
+
+    /// The place up to which the stored lanes have been scanned, unless that is complete.
+    pub fn scanned_to(&self) -> Option<MessageId> {
+        self.next_lane.map(|(place, _)| id_of(place))
+    }
+
     /// The number of ranges in the list.
     pub const fn ranges(&self) -> usize {
         self.in_memory.len() + self.stored.len()

@@ -20,6 +20,9 @@ pub enum Listing {
     Queued,
     /// Those that wait for another attempt.
     SetBack,
+    /// Those that wait for an operator.
+    Blocked,
+    Unfinished,
 }
 
 #[derive(Debug)]
@@ -62,6 +65,8 @@ impl Sieve {
             Listing::Uncondemned => Some(lane.dead_to()..Ordinal::MAX),
             Listing::Queued => Some(free_from.max(set_back_to)..Ordinal::MAX),
             Listing::SetBack => Some(free_from..set_back_to),
+            Listing::Blocked => lane.setback.as_ref().filter(|setback| setback.is_blocked).map(|_| free_from..set_back_to),
+            Listing::Unfinished => Some(0..Ordinal::MAX),
         }
     }
 

@@ -15,6 +15,10 @@ impl Redrives {
         self.offers.contains_key(&message)
     }
 
+    pub fn has_letter(&self, message: Ordinal) -> bool {
+        self.offers.get(&message).is_some_and(|offer| offer.is_letter)
+    }
+
     pub fn interrupt(&mut self, calls: &mut Calls, message: Ordinal) {
         let Some(offer) = self.offers.get_mut(&message) else { return };
         let Some(lane) = single::condemn_alone(&mut self.lanes, calls, true, offer.lane, message) else { return };

@@ -11,6 +11,7 @@
 
 mod interrupt;
 mod results;
+mod retries;
 mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,8 @@ use tokio::time::Instant;
 
 use self::results::{LEASE, Results};
 pub use self::results::{MAX_OFFERS, Unaccepted};
+use self::retries::Attempt;
+pub use self::retries::{Retry, RetryOffer, RetryProgress};
 use self::sharing::{share_key, share_limit};
 use crate::call::Request;
 use crate::choose::adoption::{self, Adoption, Unadopted};
@@ -45,6 +48,8 @@ struct RedriveOffer {
     is_letter: bool,
     /// It is withdrawn at this time, unless it is offered again.
     until: Instant,
+    /// Set if it is an attempt of a retry.
+    attempt: Option<Attempt>,
 }
 
 #[derive(Debug)]
@@ -143,12 +148,14 @@ impl Redrives {
                 // A call can reach beyond the backlog after an interrupt, and its success finishes everything below its end.
                 let has_passed = |lane: &Lane| lane.backlog.end() > id || lane.flight > Some(id);
                 let is_late = |name| closed.contains(&name) || self.lanes.get(name).is_some_and(has_passed);
-                if let Some(known) = self.offers.get_mut(&id) {
+                if is_letter && self.results.is_withdrawn(slice.first) {
+                    continue;
+                } else if let Some(known) = self.offers.get_mut(&id) {
                     known.until = now + LEASE;
-                } else if self.results.answers(slice.first, is_letter) {
+                } else if self.results.answers(slice.first, is_letter, None) {
                     continue;
                 } else if let Some(reason) = refusal {
-                    self.results.add(slice.first, untried(reason), is_letter, now);
+                    self.results.add(slice.first, untried(reason), is_letter, None, now);
                 } else if name.is_some_and(is_late) || self.offers.len() >= MAX_OFFERS || self.body_bytes >= MAX_BYTES {
                     closed.extend(name);
                 } else if self.has_rules_of(ordinary.lanes) {
@@ -164,7 +171,7 @@ impl Redrives {
     /// Gives up the messages that are not in a call.
     pub fn refuse(&mut self, reason: &str) {
         for offer in self.withdraw(|_| true) {
-            self.results.add(offer.slice.first, untried(reason), offer.is_letter, self.lanes.rules().now);
+            self.add_result(&offer, untried(reason));
         }
     }
 
@@ -181,9 +188,16 @@ impl Redrives {
             let ready = u32::try_from(self.lanes.index().count_all(leader.company)).unwrap_or(u32::MAX);
             limits.capacity.messages = limits.capacity.messages.min(ready.div_ceil(limits.capacity.connections.max(1)));
         }
+        let retry = self.offers.get(&leader.lane.first()).and_then(|offer| offer.attempt).map(|attempt| attempt.retry);
+        if retry.is_some() {
+            // A call has one number of attempts, and its failure has to count for the right job.
+            limits.capacity.messages = 1;
+        }
         let mut plan = Plan::new(calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits, None)?;
         if let Plan::Call { request, call, .. } = &mut plan {
             request.is_redelivery = true;
+            request.is_retry = retry.is_some();
+            request.attempts = retry.map_or(request.attempts, |retry| retry.attempts);
             request.share.is_redrive = true;
             call.is_redelivery = true;
         }
@@ -302,7 +316,7 @@ impl Redrives {
         let slice = StoredSlice { bytes: slice.bytes.to_vec().into(), ..slice };
         self.body_bytes += slice.bytes.len();
         self.bodies.insert(slice.clone());
-        self.offers.insert(id, RedriveOffer { slice, lane, is_letter, until });
+        self.offers.insert(id, RedriveOffer { slice, lane, is_letter, until, attempt: None });
     }
 
     fn remove(&mut self, id: Ordinal) -> Option<RedriveOffer> {
@@ -325,6 +339,10 @@ impl Redrives {
             lane.flight.is_none().then(|| (id, why.describe(topic)))
         };
         for (id, error) in self.lanes.iter().filter_map(error).collect::<Vec<_>>() {
+            let first = self.lanes.get(id).map(Lane::first);
+            if let Some(attempt) = first.and_then(|first| self.offers.get_mut(&first)?.attempt.as_mut()) {
+                attempt.is_unserved = true;
+            }
             self.lanes.update(id, |lane| poison::condemn(lane, lane.first() + 1, &error));
         }
     }
@@ -339,7 +357,8 @@ impl Redrives {
             // If no command is waiting for the error, the next one has to try the message.
             if offer.until > now {
                 let error = sanitized(&letter.error, MAX_ERROR_BYTES);
-                self.results.add(letter.id, Err(Unaccepted::Failed(error)), offer.is_letter, now);
+                let is_unserved = offer.attempt.is_some_and(|attempt| attempt.is_unserved);
+                self.add_result(&offer, Err(if is_unserved { Unaccepted::Untried(error) } else { Unaccepted::Failed(error) }));
             }
         }
         let count = self.offers.len().saturating_sub(self.lanes.index().tally().messages.try_into().unwrap_or(usize::MAX));
@@ -349,8 +368,15 @@ impl Redrives {
             self.offers.iter().filter(|(id, offer)| has_left(**id, offer)).map(|(id, _)| *id).take(count).collect();
         for id in accepted {
             if let Some(offer) = self.remove(id) {
-                self.results.add(offer.slice.first, Ok(()), offer.is_letter, now);
+                self.add_result(&offer, Ok(()));
             }
+        }
+    }
+
+    fn add_result(&mut self, offer: &RedriveOffer, result: Result<(), Unaccepted>) {
+        let id = offer.slice.first;
+        if result.is_ok() || !self.results.is_withdrawn(id) {
+            self.results.add(id, result, offer.is_letter, offer.attempt, self.lanes.rules().now);
         }
     }
 

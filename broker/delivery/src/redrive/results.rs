@@ -6,12 +6,17 @@ use std::time::Duration;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
+use super::retries::{Attempt, Retry};
+
 /// A command repeats its offer about once a second. After this long it has been interrupted.
 pub const LEASE: Duration = Duration::from_secs(10);
 /// Enough to keep the largest pool of handlers busy. Further messages are taken when the command offers them again.
 pub const MAX_OFFERS: usize = 1000;
 /// Enough for a few commands at once. Each offers more only after it has removed its accepted letters itself.
 const MAX_RESULTS: usize = 4 * MAX_OFFERS;
+
+/// An offer that was sent before its retry was cancelled arrives within this time, or its sender has given up.
+const WITHDRAWAL_TIME: Duration = Duration::from_secs(30);
 
 /// Why a redriven message was not consumed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +34,8 @@ struct Ending {
     at: Instant,
     /// False while an accepted letter is still stored, because the next command would send it again.
     expires: bool,
+    /// The attempt of a retry that has ended in this way.
+    attempt: Option<Attempt>,
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +43,8 @@ pub struct Results {
     endings: BTreeMap<MessageId, Ending>,
     /// Accepted letters that may still be in the dead-letter queue, in the order of their acceptance.
     unremoved: VecDeque<MessageId>,
+    /// Until when offers of these cancelled retries are ignored.
+    withdrawn: BTreeMap<MessageId, Instant>,
 }
 
 impl Results {
@@ -69,6 +78,7 @@ impl Results {
     /// A message has become a dead letter again, to which the result of its earlier letter does not apply.
     pub fn forget(&mut self, id: MessageId) {
         self.endings.remove(&id);
+        self.withdrawn.remove(&id);
         self.unremoved.retain(|other| *other != id);
     }
 
@@ -84,19 +94,43 @@ impl Results {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.endings.is_empty() && self.unremoved.is_empty()
+        self.endings.is_empty() && self.unremoved.is_empty() && self.withdrawn.is_empty()
     }
 
-    /// Whether an offer has its result already. That of a redrive does not answer a `resend`, or the reverse, and is dropped.
-    pub(super) fn answers(&mut self, id: MessageId, is_letter: bool) -> bool {
-        let is_answer = self.endings.get(&id).is_some_and(|ending| ending.is_letter == is_letter);
+    pub(super) fn attempt_of(&self, id: MessageId) -> Option<Attempt> {
+        self.endings.get(&id)?.attempt
+    }
+
+    pub(super) fn is_withdrawn(&self, id: MessageId) -> bool {
+        self.withdrawn.contains_key(&id)
+    }
+
+    /// The oldest jobs are offered first, so the newest ones give way.
+    pub(super) fn withdraw(&mut self, id: MessageId, now: Instant) {
+        if self.withdrawn.len() == MAX_RESULTS {
+            self.withdrawn.pop_last();
+        }
+        self.withdrawn.insert(id, now + WITHDRAWAL_TIME);
+    }
+
+    /// Whether an offer has its result already. That of another command or attempt is dropped, unless the letter was accepted.
+    pub(super) fn answers(&mut self, id: MessageId, is_letter: bool, retry: Option<Retry>) -> bool {
+        let is_own = |ending: &Ending| ending.result.is_ok() || ending.attempt.map(|attempt| attempt.retry) == retry;
+        let is_answer = self.endings.get(&id).is_some_and(|ending| ending.is_letter == is_letter && is_own(ending));
         if !is_answer {
             self.endings.remove(&id);
         }
         is_answer
     }
 
-    pub(super) fn add(&mut self, id: MessageId, result: Result<(), Unaccepted>, is_letter: bool, now: Instant) {
+    pub(super) fn add(
+        &mut self,
+        id: MessageId,
+        result: Result<(), Unaccepted>,
+        is_letter: bool,
+        attempt: Option<Attempt>,
+        now: Instant,
+    ) {
         if is_letter && result.is_ok() {
             if self.unremoved.len() == MAX_RESULTS {
                 self.unremoved.pop_front();
@@ -110,12 +144,13 @@ impl Results {
                 self.endings.remove(id);
             }
         }
-        self.endings.insert(id, Ending { expires: result.is_err() || !is_letter, result, is_letter, at: now });
+        self.endings.insert(id, Ending { expires: result.is_err() || !is_letter, result, is_letter, at: now, attempt });
     }
 
     /// Forgets the results that no command has asked for. Returns when the next one expires.
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
         self.endings.retain(|_, ending| !ending.expires || now < ending.at + LEASE);
+        self.withdrawn.retain(|_, until| now < *until);
         self.endings.values().filter(|ending| ending.expires).map(|ending| ending.at + LEASE).min()
     }
 }

@@ -21,6 +21,7 @@ use crate::lanes::{Calls, Cause, Class, Classes, Group, Kind, Lane, Lanes, Pacer
 use crate::read::{Fate, Floor, overflow};
 use crate::record::{self, Census, KeyPage, Listing, Query, Record, Sieve};
 use crate::redrive::{Redrives, Unaccepted};
+use crate::redrive::{Retry, RetryProgress};
 use crate::tasks::{TopicId, Unserved};
 
 /// Where one message stands.
@@ -80,7 +81,7 @@ impl<'a> Details<'a> {
     pub(crate) fn progress(&self) -> Progress {
         let restored = self.room.cursor.restored();
         let mut progress = restored.map(|restored| restored.after(self.floor.checkpoint().id)).unwrap_or_default();
-        progress.skips = self.room.lanes.skips().to_stored();
+        self.room.lanes.skips().describe(&mut progress);
         progress.topics = self.room.cursor.filter().fingerprint;
         progress
     }
@@ -91,7 +92,7 @@ impl<'a> Details<'a> {
         let checkpoint = self.floor.checkpoint();
         lanes.len() == 0
             && record.is_none()
-            && self.skips().is_empty()
+            && lanes.skips().is_empty()
             && self.redrives.is_none()
             && !self.floor.has_inherited_attempts()
             && cursor.is_only_position()
@@ -152,7 +153,22 @@ impl<'a> Details<'a> {
 
     /// The selections that were skipped, and that the checkpoint has not passed.
     pub fn skips(&self) -> &'a [Selection] {
-        self.room.lanes.skips().all()
+        self.room.lanes.skips().skipped()
+    }
+
+    /// The same for those that were cancelled.
+    pub fn cancels(&self) -> &'a [Selection] {
+        self.room.lanes.skips().cancelled()
+    }
+
+    /// The jobs that were cancelled by id, until the checkpoint or the record shows that they have ended.
+    pub fn cancelled_ids(&self) -> &'a BTreeSet<MessageId> {
+        self.room.lanes.skips().cancelled_ids()
+    }
+
+    /// Whether a cancellation keeps this message from being sent. Without the message, only its id is compared.
+    pub fn is_cancelled(&self, id: MessageId, message: Option<&StoredMessage<'_>>) -> bool {
+        message.map_or_else(|| self.cancelled_ids().contains(&id), |message| self.room.lanes.skips().cancels(message))
     }
 
     /// From this id on, messages may have been read without being in their lanes yet.
@@ -251,9 +267,12 @@ impl<'a> Details<'a> {
         let sent = main.and_then(|main| lanes.get(main).and_then(|lane| lane.sent).max(self.pacer?.sent(main)));
         let awaited = lane.and_then(|lane| lane.topic.as_ref()).map(|topic| &*topic.name);
         let mut topics = message.map(|message| message.topic).into_iter().chain(awaited);
+        // A command may have taken the message out of the part of its lane that is only in the record.
+        let is_in_gap = |lane: &Lane| lane.backlog.may_hold(ordinal(id)) && !lane.backlog.is_known_to_hold(ordinal(id));
+        let is_unclear = |lane: &Lane| !lane.is_resolved || is_in_gap(lane);
         MessageReport {
             is_finished,
-            is_in_doubt: !is_surely_unfinished && (!is_known || is_unsorted || lane.is_some_and(|lane| !lane.is_resolved)),
+            is_in_doubt: !is_surely_unfinished && (!is_known || is_unsorted || lane.is_some_and(is_unclear)),
             unserved: topics.find_map(|topic| Some((lanes.roster().why_unserved(TopicId::of(topic))?, topic.into()))),
             awaited_job: main.and_then(|main| awaited_job(lanes, Group::of_parallel(main)?)),
             place_in_lane: lane.and_then(|lane| place_in_lane(lanes, lane, id)),
@@ -365,6 +384,15 @@ impl<'a> Details<'a> {
     /// The result of an offered message, if it has one.
     pub fn redriven(&self, id: MessageId) -> Option<Result<(), Unaccepted>> {
         self.redrives?.results().get(id).cloned()
+    }
+
+    pub fn is_offered_as_letter(&self, id: MessageId) -> bool {
+        self.redrives.is_some_and(|redrives| redrives.has_letter(ordinal(id)))
+    }
+
+    /// How far an offered attempt of a retry has come.
+    pub fn retried(&self, id: MessageId, retry: Retry) -> RetryProgress {
+        self.redrives.map_or(RetryProgress::Absent, |redrives| redrives.progress_of(id, retry))
     }
 
     /// Whether an offered message is in a call, or waits for a time.

@@ -6,6 +6,7 @@ use hqueue_protocol::stored::StoredMessage;
 use super::details::Details;
 use crate::call::CallId;
 use crate::fail::single::{self, Reach};
+use crate::ids::id_of;
 use crate::ids::{Ordinal, ordinal};
 use crate::lanes::{CallState, Group, Lane, LaneId, Lanes, OpenCall};
 use crate::record::KeyPage;
@@ -77,6 +78,18 @@ impl Details<'_> {
     /// Whether [`Event::ResumeMessage`](crate::Event::ResumeMessage) would end a wait.
     pub fn is_waiting(&self, id: MessageId) -> bool {
         self.room.lanes.at(ordinal(id)).is_some_and(|(_, lane)| lane.is_waiting() && lane.flight.is_none())
+    }
+
+    /// Whether the message waits for its dead letter, and is in no call. Its lanes have to be [loaded](crate::Rows::Of).
+    pub fn is_condemned(&self, message: &StoredMessage<'_>) -> bool {
+        let id = ordinal(message.id);
+        let holder = single::holder(self.room.lanes, message);
+        holder.is_some_and(|(_, lane)| id < lane.dead_to() && lane.flight.is_none_or(|to| to <= id))
+    }
+
+    /// The unfinished messages of all calls, in no order.
+    pub fn in_calls(&self) -> impl Iterator<Item = MessageId> {
+        self.calls.iter().flat_map(|call| &call.parts).flat_map(|(first, end)| *first..*end).map(id_of)
     }
 
     /// How many messages of a key are being redriven.

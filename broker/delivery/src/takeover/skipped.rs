@@ -24,7 +24,7 @@ pub(super) struct Clearing {
 
 /// Sets aside the skipped jobs at the front of this message's lane. The messages of a claim must come in ascending order.
 pub(super) fn clear_way(scope: &mut Scope<'_>, search: &mut Search, id: MessageId) -> Step<()> {
-    if scope.lanes.skips().all().is_empty() || search.clearing.done_to >= Some(id) {
+    if scope.lanes.skips().is_empty() || search.clearing.done_to >= Some(id) {
         return Ok(());
     }
     if let Some(lane) = lane_of(scope, search, id)? {

@@ -109,9 +109,11 @@ impl Caller {
         }
         match (&mut result, role.principal()) {
             (Err(refusal), _) if refusal.code == TErrorCode::FORBIDDEN => self.shared.audit.denied(event, refusal),
-            (Ok(value), Some(principal)) if !is_change => {
+            (Ok(value), Some(principal)) => {
                 // A long poll returns nothing to a caller that was revoked while it waited.
-                self.authorize(method, rule)?;
+                if !is_change {
+                    self.authorize(method, rule)?;
+                }
                 args.filter(principal, value);
             }
             _ => {}

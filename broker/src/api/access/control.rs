@@ -131,9 +131,24 @@ impl AccessControl {
 
     /// Fails unless the request's principal may put into the queue.
     pub fn check_producer(&self, context: RequestContext, queue: &str) -> Result<(), Refusal> {
+        self.check_rule(context, Rule::Queue(Action::Produce, queue.as_bytes()))
+    }
+
+    /// Fails unless it may take this action as one of the queue's subscribers.
+    pub fn check_subscriber(
+        &self,
+        context: RequestContext,
+        action: Action,
+        queue: &str,
+        subscriber: &str,
+    ) -> Result<(), Refusal> {
+        self.check_rule(context, Rule::Subscriber(action, queue.as_bytes(), subscriber.as_bytes()))
+    }
+
+    fn check_rule(&self, context: RequestContext, rule: Rule<'_>) -> Result<(), Refusal> {
         let (Some(id), Some(security)) = (context.principal(), self.security()) else { return Ok(()) };
         let role = security.policy().by_id(id).cloned().map_or(Role::Unknown("the principal was removed"), Role::Principal);
-        role.check(Rule::Queue(Action::Produce, queue.as_bytes()))
+        role.check(rule)
     }
 
     fn caller(&self, peer: SocketAddr, credential: Credential) -> Caller {

@@ -1,8 +1,8 @@
 //! Removes from a result the queues, message keys, stack traces and webhook responses that its caller may not see.
 
 use hqueue_protocol::generated::{
-    TAttempts, TClusterStatus, TDelayedPage, TDelayedPut, TExplanation, TJobStatus, TJobs, TProblem, TQueueDescription,
-    TQueueStatus, TSubscriptionStatus,
+    TAttempts, TClusterStatus, TDelayedPage, TDelayedPut, TExplanation, TJobChange, TJobPage, TJobStatus, TJobs, TProblem,
+    TQueueDescription, TQueueStatus, TSubscriptionStatus,
 };
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
@@ -87,13 +87,37 @@ impl Filter<TAttempts> for rpc::ListAttemptsArgs {
 
 impl Filter<TJobStatus> for rpc::GetJobStatusArgs {
     fn filter(&self, principal: &Principal, status: &mut TJobStatus) {
+        hide_errors(principal, &self.queue_name, status);
         if !principal.may(Action::Monitor, &self.queue_name, None) {
-            status.error = None;
-            status.worker = None;
             status.subscriber.take_if(|_| self.subscriber.is_empty());
-        } else if !principal.may(Action::Consume, &self.queue_name, None) {
-            status.error.iter_mut().for_each(hide_excerpt);
         }
+    }
+}
+
+impl Filter<TJobChange> for rpc::CancelJobArgs {
+    fn filter(&self, principal: &Principal, change: &mut TJobChange) {
+        change.status.iter_mut().for_each(|status| hide_errors(principal, &self.queue_name, status));
+    }
+}
+
+impl Filter<TJobPage> for rpc::ListJobsByStateArgs {
+    fn filter(&self, principal: &Principal, page: &mut TJobPage) {
+        if !principal.may(Action::Consume, &self.queue_name, None) {
+            for job in page.jobs.iter_mut().flatten() {
+                job.status.iter_mut().for_each(|status| hide_errors(principal, &self.queue_name, status));
+                job.key = None;
+                job.arguments = None;
+            }
+        }
+    }
+}
+
+fn hide_errors(principal: &Principal, queue: &[u8], status: &mut TJobStatus) {
+    if !principal.may(Action::Monitor, queue, None) {
+        status.error = None;
+        status.worker = None;
+    } else if !principal.may(Action::Consume, queue, None) {
+        status.error.iter_mut().for_each(hide_excerpt);
     }
 }
 

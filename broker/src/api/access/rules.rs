@@ -6,10 +6,11 @@ use hqueue_protocol::rpc::{self, Method};
 use hqueue_security::Action::{self, Admin, Consume, Monitor, Produce};
 use hqueue_security::Principal;
 
-use self::Rule::{AnyGrant, Authenticated, Cluster, ProduceOrConsume, Queue, Subscriber};
+use self::Rule::{AnyGrant, Authenticated, Cluster, ProduceOrConsume, ProduceOrSubscriber, Queue, Subscriber};
 use super::details::{self, hosts, shown};
 use super::filter::Filter;
 use crate::api::client_calls;
+use crate::api::jobs::or_tasks;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Rule<'a> {
@@ -17,6 +18,8 @@ pub enum Rule<'a> {
     AnyGrant(&'a [u8]),
     /// For the names and keys of delayed puts, which both sides of an application know.
     ProduceOrConsume(&'a [u8]),
+    /// To produce, or to consume as this subscriber. The handler finds out which of the two it needs.
+    ProduceOrSubscriber(&'a [u8], &'a [u8]),
     Queue(Action, &'a [u8]),
     /// The action on a queue, as one of its subscribers.
     Subscriber(Action, &'a [u8], &'a [u8]),
@@ -31,6 +34,7 @@ impl Rule<'_> {
             Authenticated => true,
             AnyGrant(queue) => principal.has_grant_on(queue),
             ProduceOrConsume(queue) => principal.may(Produce, queue, None) || principal.may(Consume, queue, None),
+            ProduceOrSubscriber(queue, name) => principal.may(Produce, queue, None) || principal.may(Consume, queue, Some(name)),
             Queue(action, queue) => principal.may(action, queue, None),
             Subscriber(action, queue, subscriber) => principal.may(action, queue, Some(subscriber)),
             Cluster(action) => principal.may_everywhere(action),
@@ -42,16 +46,20 @@ impl Rule<'_> {
     pub(super) fn resource(self) -> String {
         match self {
             AnyGrant(queue) | ProduceOrConsume(queue) | Queue(_, queue) => shown(queue),
-            Subscriber(_, queue, subscriber) => format!("{}/{}", shown(queue), shown(subscriber)),
+            Subscriber(_, queue, subscriber) | ProduceOrSubscriber(queue, subscriber) => {
+                format!("{}/{}", shown(queue), shown(subscriber))
+            }
             Authenticated | Cluster(_) | Self::Broker => "*".to_owned(),
         }
     }
 
     pub(super) fn is_administered_by(self, principal: &Principal) -> bool {
         match self {
-            AnyGrant(queue) | ProduceOrConsume(queue) | Queue(_, queue) | Subscriber(_, queue, _) => {
-                principal.may(Admin, queue, None)
-            }
+            AnyGrant(queue)
+            | ProduceOrConsume(queue)
+            | ProduceOrSubscriber(queue, _)
+            | Queue(_, queue)
+            | Subscriber(_, queue, _) => principal.may(Admin, queue, None),
             Authenticated | Cluster(_) | Self::Broker => principal.may_everywhere(Admin),
         }
     }
@@ -63,6 +71,7 @@ impl fmt::Display for Rule<'_> {
             Authenticated => f.write_str("to authenticate"),
             AnyGrant(queue) => write!(f, "a grant on queue {}", shown(queue)),
             ProduceOrConsume(queue) => write!(f, "the grant produce:{0} or consume:{0}", shown(queue)),
+            ProduceOrSubscriber(queue, name) => write!(f, "the grant produce:{0} or consume:{0}:{1}", shown(queue), shown(name)),
             Subscriber(Consume, queue, name) => write!(f, "the grant consume:{}:{}", shown(queue), shown(name)),
             Queue(action, queue) | Subscriber(action, queue, _) => write!(f, "the grant {}:{}", action.name(), shown(queue)),
             Cluster(action) => write!(f, "the grant {}:*", action.name()),

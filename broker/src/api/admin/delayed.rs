@@ -29,7 +29,9 @@ const MAX_READ_BYTES: usize = 1 << 20;
 const CONCURRENT_READS: usize = 2;
 
 impl DelayedMessages {
-    fn first_of(put: Bytes, limit: usize) -> Result<Self, Refusal> {
+    fn first_of(put: Bytes, skip: usize, limit: usize) -> Result<Self, Refusal> {
+        let put =
+            put.slice(slice(put.clone())?.messages().flatten().take(skip).map(|message| message.raw.len()).sum::<usize>()..);
         let mut length = 0;
         for message in slice(put.clone())?.messages().take(limit) {
             let bytes = message.map_err(Refusal::failed)?.raw.len();
@@ -102,7 +104,7 @@ impl DelayedAdmin {
             }
             let _permit = self.reads.acquire().await;
             if let Some(put) = queue.delayed.read(handle).await? {
-                return DelayedMessages::first_of(put, question.limit);
+                return DelayedMessages::first_of(put, question.skip, question.limit);
             }
         }
         Err(not_pending(queue.name.as_str(), handle))

@@ -69,9 +69,26 @@ impl DelayedJobs {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let mut search = Search::new(context, &queue, read_selector(args.selector)?, args.cursor);
         search.question.only_schedules = args.only_schedules;
-        let mut puts = Vec::new();
+        self.fill_page(&queue, search, limit).await
+    }
+
+    /// Like [`list`](Self::list), for any selector and until a deadline.
+    pub async fn list_until(
+        &self,
+        context: RequestContext,
+        queue: &Queue,
+        selector: JobSelector,
+        after: String,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<TDelayedPage, Refusal> {
+        self.fill_page(queue, Search { deadline, ..Search::new(context, queue, selector, after) }, limit).await
+    }
+
+    async fn fill_page(&self, queue: &Queue, mut search: Search, limit: usize) -> Result<TDelayedPage, Refusal> {
+        let mut puts = self.next_round(queue, &mut search).await?;
         while puts.len() < limit && search.continues() {
-            puts.extend(self.next_round(&queue, &mut search).await?);
+            puts.extend(self.next_round(queue, &mut search).await?);
         }
         let is_cut = puts.len() > limit;
         puts.truncate(limit);

@@ -55,33 +55,36 @@ impl JobStatuses {
         }
         let subscriber = String::from_utf8_lossy(&args.subscriber);
         let subscriber = Some(&*subscriber).filter(|name| !name.is_empty());
-        let outcome = match &job {
-            JobId::Stored { id, .. } => self.of_message(&queue, partition, *id, subscriber).await?,
+        let (outcome, _) = self.look_up(&queue, &job, subscriber).await?;
+        Ok(outcome.into_wire(job.to_string()))
+    }
+
+    /// The outcome of a job in one of this broker's partitions, and the id of its message once it has one.
+    pub async fn look_up(
+        &self,
+        queue: &Queue,
+        job: &JobId,
+        subscriber: Option<&str>,
+    ) -> Result<(JobOutcome, Option<MessageId>), Refusal> {
+        let id = match job {
+            JobId::Stored { id, .. } => *id,
             JobId::Delayed { handle, index, .. } => {
-                self.of_delayed(&queue, handle.parse().map_err(Refusal::invalid)?, *index, subscriber).await?
+                let handle: Handle = handle.parse().map_err(Refusal::invalid)?;
+                let release = self.delayed.locate(queue, handle, *index).await?;
+                let Release::Stored(id) = release else {
+                    let mut outcome = JobOutcome::of_release(&release);
+                    outcome.due = matches!(release, Release::Pending { .. }).then_some(Moment(handle.due_ms()));
+                    return Ok((outcome, None));
+                };
+                id
             }
             _ => return Err(Refusal::invalid("this kind of job id is not supported")),
         };
+        let outcome = self.of_message(queue, job.partition(), id, subscriber).await?;
         match &outcome.unavailable {
             Some(why) => Err(Refusal::offline(format!("the state of job {job} is not available at the moment: {why}"))),
-            None => Ok(outcome.into_wire(job.to_string())),
+            None => Ok((outcome, Some(id))),
         }
-    }
-
-    async fn of_delayed(
-        &self,
-        queue: &Queue,
-        handle: Handle,
-        index: u32,
-        subscriber: Option<&str>,
-    ) -> Result<JobOutcome, Refusal> {
-        let release = self.delayed.locate(queue, handle, index).await?;
-        if let Release::Stored(id) = release {
-            return self.of_message(queue, handle.partition(), id, subscriber).await;
-        }
-        let mut outcome = JobOutcome::of_release(&release);
-        outcome.due = matches!(release, Release::Pending { .. }).then_some(Moment(handle.due_ms()));
-        Ok(outcome)
     }
 
     async fn of_message(

@@ -25,7 +25,7 @@ use crate::refusal::Refusal;
 use crate::subscription::{FoundJobs, Job, Jobs, Selected, Stage, SubscriptionWorker, list_jobs};
 use crate::wire::{to_i32, to_i64, wire_id};
 
-const MAX_LIMIT: usize = 1000;
+pub const MAX_LIMIT: usize = 1000;
 /// A search starts on no further partition after this time. One takes up to 12 s, and a client waits for 30 s.
 pub(super) const SEARCH_TIME: Duration = Duration::from_secs(10);
 /// The search of each partition holds a part of its log in memory.
@@ -193,7 +193,7 @@ async fn describe(queue: &Queue, mut job: Job, selector: &JobSelector) -> Option
     selector.selects_all().then_some(job)
 }
 
-fn cut(text: &[u8]) -> Vec<u8> {
+pub fn cut(text: &[u8]) -> Vec<u8> {
     text.get(..MAX_TEXT_BYTES).unwrap_or(text).to_vec()
 }
 

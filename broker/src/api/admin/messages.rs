@@ -19,6 +19,7 @@ use crate::memory::{Budget, Tenant, cost};
 use crate::partition::{Found, look_up};
 use crate::peer::Access;
 use crate::peer::calls::{FindFormerLetters, FormerLetter, RemoveAccepted};
+use crate::peer::job_calls::{Attempted, ChangeLetters, ChangedLetters, OfferRetries};
 use crate::refusal::Refusal;
 use crate::subscription::{Commands, Unaccepted, Unskippable};
 use crate::wire::{read_id, wire_id};
@@ -235,6 +236,15 @@ impl MessageAdmin {
     pub async fn redeliver(&self, _: RequestContext, args: rpc::RedeliverArgs) -> Result<i32, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         dead_letters::redeliver_local(&queue, args).await
+    }
+
+    pub async fn change_letters(&self, context: RequestContext, question: ChangeLetters) -> Result<ChangedLetters, Refusal> {
+        self.broker.change_letters(context.origin, question).await
+    }
+
+    pub async fn offer_retries(&self, _: RequestContext, question: OfferRetries) -> Result<Vec<Attempted>, Refusal> {
+        let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
+        dead_letters::offer_retries_local(&queue, question).await
     }
 
     pub async fn offer_letters(&self, _: RequestContext, args: rpc::OfferLettersArgs) -> Result<TOffered, Refusal> {

@@ -9,14 +9,15 @@ use crate::catalog::Queue;
 use crate::cluster::Stay;
 use crate::peer::{Peer, Question, ask};
 use crate::refusal::Refusal;
+use crate::subscription::Uncancelled;
 use crate::subscription::{KeyUnskippable, SubscriptionWorker};
 
 /// More than a worker takes to read its partition and wait for the letters, and less than a client's timeout of 30 s.
-pub(super) const PEER_TIMEOUT: Duration = Duration::from_secs(28);
+pub(in crate::api) const PEER_TIMEOUT: Duration = Duration::from_secs(28);
 
 /// A subscriber's partition on this broker.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(in crate::api) struct Place<'a> {
     pub queue: &'a Queue,
     pub subscriber: &'a str,
     pub partition: i16,
@@ -24,16 +25,35 @@ pub(super) struct Place<'a> {
 
 impl Place<'_> {
     /// Returns a guard for which a handover waits, and the worker.
-    pub(super) fn enter(self) -> Result<(Stay, Arc<SubscriptionWorker>), Refusal> {
+    pub(in crate::api) fn enter(self) -> Result<(Stay, Arc<SubscriptionWorker>), Refusal> {
         let entered = self.queue.ownership.enter(self.partition).zip(self.queue.worker(self.subscriber, self.partition));
         entered.ok_or_else(|| Refusal::offline(format!("{} is not being delivered: see the status", self.name())))
     }
 
-    pub(super) fn name(self) -> String {
+    pub(in crate::api) fn name(self) -> String {
         format!("partition {} of subscriber {}", self.partition, self.subscriber)
     }
 
-    pub(super) fn unskippable(self, why: KeyUnskippable) -> Refusal {
+    pub(in crate::api) fn uncancelled(self, why: Uncancelled) -> Refusal {
+        let place = self.name();
+        match why {
+            Uncancelled::IsPulled => {
+                wrong_state(format!("subscriber {} pulls its messages, so the broker cannot keep one from it", self.subscriber))
+            }
+            Uncancelled::NotYet => Refusal::busy(format!("{place} is still being read: repeat the command")),
+            Uncancelled::TooMany => {
+                Refusal::busy(format!("{place} is still working on earlier cancellations: repeat the command"))
+            }
+            Uncancelled::NotStored => Refusal::busy(format!(
+                "the cancellation applies to {place}, but could not be stored, so a restart would undo it: repeat the command"
+            )),
+            Uncancelled::MayBeRunning => {
+                Refusal::busy("the job does not start again, but a worker may still be running it: repeat the command")
+            }
+        }
+    }
+
+    pub(in crate::api) fn unskippable(self, why: KeyUnskippable) -> Refusal {
         let place = self.name();
         match why {
             KeyUnskippable::NotKeyed => not_keyed(self.subscriber),
@@ -53,15 +73,15 @@ impl Place<'_> {
 }
 
 /// Has another broker carry out its part of a command.
-pub(super) async fn ask_owner<Q: Question>(owner: &Peer, part: Q) -> Result<Q::Answer, Refusal> {
+pub(in crate::api) async fn ask_owner<Q: Question>(owner: &Peer, part: Q) -> Result<Q::Answer, Refusal> {
     let too_old = || wrong_state(format!("broker {} does not support this command: upgrade it", owner.address()));
     ask(owner, part).await?.ok_or_else(too_old)
 }
 
-pub(super) fn not_keyed(subscriber: &str) -> Refusal {
+pub(in crate::api) fn not_keyed(subscriber: &str) -> Refusal {
     wrong_state(format!("subscriber {subscriber} does not have --ordering key: skip single messages with --partition"))
 }
 
-pub(super) fn wrong_state(message: String) -> Refusal {
+pub(in crate::api) fn wrong_state(message: String) -> Refusal {
     Refusal::new(TErrorCode::WRONG_STATE, message)
 }

@@ -188,11 +188,14 @@ impl QueueAdmin {
     pub async fn truncate(&self, context: RequestContext, args: rpc::TruncateQueueArgs) -> Result<(), Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         if let Placement::Shared(cluster) = self.broker.router.placement() {
-            return truncate_shared(&self.broker.metadata, cluster, &*self.broker.store, &queue).await;
+            truncate_shared(&self.broker.metadata, cluster, &*self.broker.store, &queue).await?;
+        } else {
+            self.broker.router.check_online(&queue, &queue.partitions_or_all(&[]), "nothing is truncated")?;
+            self.truncate_local(context, args.clone()).await?;
+            self.broker.router.broadcast_all::<rpc::TruncateQueue>(&args, TRUNCATE_TIMEOUT).await?;
         }
-        self.broker.router.check_online(&queue, &queue.partitions_or_all(&[]), "nothing is truncated")?;
-        self.truncate_local(context, args.clone()).await?;
-        self.broker.router.broadcast_all::<rpc::TruncateQueue>(&args, TRUNCATE_TIMEOUT).await
+        self.broker.end_retries(queue.name.as_str(), None).await;
+        Ok(())
     }
 
     pub async fn truncate_local(&self, _: RequestContext, args: rpc::TruncateQueueArgs) -> Result<(), Refusal> {

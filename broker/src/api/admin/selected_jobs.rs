@@ -1,4 +1,4 @@
-//! `skip` and `resume` by topic and key. Such jobs can be in any partition, so the owners of all that the subscriber reads take part.
+//! `skip`, `resume` and the partitions' part of `cancel`, by topic and key. Such jobs can be in any partition, so the owners of all that the subscriber reads take part.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,6 +88,18 @@ impl SelectedJobs {
         Ok(TEndedWaits::new(to_i64(self.run(&queue, plan).await?.count), true))
     }
 
+    /// Carries out any command in all partitions of the subscriber.
+    pub async fn command(
+        &self,
+        queue: &Queue,
+        subscriber: &str,
+        selector: JobSelector,
+        command: JobCommand,
+    ) -> Result<Affected, Refusal> {
+        let plan = self.plan(queue, subscriber.as_bytes(), selector, command).await?;
+        self.run(queue, Plan { lane_key: None, ..plan }).await
+    }
+
     pub async fn command_local(&self, _: RequestContext, jobs: CommandJobs) -> Result<Affected, Refusal> {
         self.run_local(Plan { jobs, lane_key: None }).await
     }
@@ -120,6 +132,8 @@ impl SelectedJobs {
         let (key_feature, consequence) = match command {
             JobCommand::Count | JobCommand::Skip => (Feature::SKIP_KEY, "nothing is skipped"),
             JobCommand::Resume => (Feature::RESUME_KEY, "nothing is resumed"),
+            JobCommand::CountWaiting => (Feature::RETRY, "nothing is retried"),
+            JobCommand::Cancel | JobCommand::CancelAgain => (Feature::CANCEL, "no queued job is cancelled"),
         };
         router.placement().require_of_running(if plan.lane_key.is_some() { key_feature } else { Feature::JOB_SELECTORS })?;
         let mut parts = Vec::new();
@@ -129,7 +143,11 @@ impl SelectedJobs {
             parts.push(self.run_at(owner, part));
         }
         let affected = total(join_all(parts).await).map_err(|refusal| {
-            let effect = if command == JobCommand::Skip { "; messages in other partitions may have been skipped" } else { "" };
+            let effect = match command {
+                JobCommand::Skip => "; messages in other partitions may have been skipped",
+                JobCommand::Cancel | JobCommand::CancelAgain => "; jobs in other partitions may have been cancelled",
+                _ => "",
+            };
             Refusal { message: format!("{}{effect}", refusal.message), ..refusal }
         })?;
         log(&plan.jobs, affected.count);
@@ -154,7 +172,7 @@ impl SelectedJobs {
         let jobs = &part.jobs;
         let queue = self.broker.registry.find(jobs.queue.as_bytes()).await?;
         let concurrency = match (jobs.command, &part.lane_key) {
-            (JobCommand::Count, None) => CONCURRENT_PARTITIONS,
+            (JobCommand::Count | JobCommand::CountWaiting, None) => CONCURRENT_PARTITIONS,
             (JobCommand::Resume, Some(_)) => CONCURRENT_REQUESTS,
             // Each partition may take most of the client's timeout, and none may be left out.
             _ => usize::MAX,
@@ -180,15 +198,21 @@ impl SelectedJobs {
             return Ok(Affected { count: messages, remaining, is_lower_bound: false });
         }
         let selected = Selected::new(&worker, selector.topic.as_deref(), selector.key.as_deref());
-        if !is_dry_run {
-            let skipped = selected.skip().await.map_err(|why| place.unskippable(why))?;
-            Ok(Affected { count: skipped.messages, remaining: skipped.remaining, is_lower_bound: !skipped.is_exact })
-        } else if began.elapsed() < SEARCH_TIME {
-            let counted = selected.count().await;
-            Ok(Affected { count: counted.messages, remaining: counted.messages, is_lower_bound: !counted.is_exact })
-        } else {
-            Ok(Affected { is_lower_bound: true, ..Affected::default() })
+        let counted = match command {
+            JobCommand::Skip => {
+                let skipped = selected.skip().await.map_err(|why| place.unskippable(why))?;
+                return Ok(Affected { count: skipped.messages, remaining: skipped.remaining, is_lower_bound: !skipped.is_exact });
+            }
+            JobCommand::CancelAgain => None,
+            _ if began.elapsed() >= SEARCH_TIME => None,
+            JobCommand::CountWaiting => Some(selected.count_waiting().await),
+            _ => Some(selected.count().await),
+        };
+        if matches!(command, JobCommand::Cancel | JobCommand::CancelAgain) {
+            selected.cancel().await.map_err(|why| place.uncancelled(why))?;
         }
+        let count = counted.map_or(0, |counted| counted.messages);
+        Ok(Affected { count, remaining: count, is_lower_bound: counted.is_none_or(|counted| !counted.is_exact) })
     }
 
     async fn resume_in(&self, place: Place<'_>, part: &Plan, deadline: Instant) -> Result<Affected, Refusal> {

@@ -7,7 +7,7 @@ use hqueue_protocol::generated::TJobSelector;
 use crate::refusal::Refusal;
 
 /// An empty selector is rejected, so that no command selects every job by accident.
-pub(super) fn read_selector(selector: TJobSelector) -> Result<JobSelector, Refusal> {
+pub fn read_selector(selector: TJobSelector) -> Result<JobSelector, Refusal> {
     let selector = JobSelector::from(selector);
     if selector.selects_all() {
         return Err(Refusal::invalid("select jobs with a topic, a key or both"));

@@ -124,6 +124,7 @@ impl SubscriptionAdmin {
         if !existed {
             return Err(Refusal::no_subscriber(queue.name.as_str(), name));
         }
+        self.broker.end_retries(queue.name.as_str(), Some(name)).await;
         tracing::info!(queue = %queue.name, subscriber = name, "deleted");
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use hqueue_delivery::TopicId;
 use hqueue_protocol::generated::{TBlockedPartition, TCheckpoint, TSubscriptionStatus, TWorkload};
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
@@ -16,6 +17,7 @@ use crate::catalog::Queue;
 use crate::problem;
 use crate::refusal::Refusal;
 use crate::subscription::{Behind, LagDetail, MeasuredLag, Status, Subscription, SubscriptionWorker, Workload};
+use crate::subscription::{RetryLoad, TaskWorkload};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -48,6 +50,26 @@ impl Lag {
     /// How long the oldest ready message has been due.
     pub fn ready_seconds(&self) -> f64 {
         self.workload.due.map_or(0.0, seconds_since)
+    }
+
+    /// Dead jobs that are being retried are in no partition's lag, and need a worker all the same.
+    fn add_retries(&mut self, subscription: &Subscription) {
+        for mut load in subscription.retry_load() {
+            let gate = subscription.gate();
+            let is_paused = subscription.options().paused_topics().any(|topic| TopicId::of(topic) == load.topic_id);
+            if is_paused || gate.is_paused() || gate.is_disabled() || gate.is_held() {
+                load.waiting += std::mem::take(&mut load.due);
+            }
+            let RetryLoad { partition, topic, due: ready, running, waiting, due_since, .. } = load;
+            let messages = ready + running + waiting;
+            let due = due_since.filter(|_| ready > 0);
+            self.messages += messages;
+            self.oldest = self.oldest.into_iter().chain(due_since).min();
+            self.behind.push(Behind { partition, messages, is_exact: true, oldest: due_since });
+            let task = TaskWorkload { topic, ready, running, waiting, due };
+            let tasks = subscription.may_have_tasks().then_some((None, task)).into_iter().collect();
+            self.workload.include(Workload { ready, running, due, tasks, lacks_tasks: false });
+        }
     }
 
     fn workload(&self) -> TWorkload {
@@ -176,6 +198,7 @@ pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: 
             total.workload.include(lag.workload);
         }
     }
+    total.add_retries(subscription);
     Ok(total)
 }
 

@@ -170,7 +170,7 @@ async fn read_delayed(
     Query(query): Query<ReadQuery>,
 ) -> Result<Json<DelayedMessages>> {
     let context = client.caller.authorize_read("readDelayed", Action::Consume, Some(&queue))?;
-    let question = ReadDelayed { queue, handle, limit: page_size(query.limit)?.into() };
+    let question = ReadDelayed { queue, handle, limit: page_size(query.limit)?.into(), skip: 0 };
     let found = client.backend.api.delayed().read(context, question).await?;
     let (more, mut messages) = (found.more, Vec::new());
     for stored in found.decode()?.messages() {

@@ -25,6 +25,7 @@ mod erased;
 mod extract;
 mod figures;
 mod invalid_body;
+mod job_changes;
 mod job_status;
 mod jobs;
 mod letter_search;
@@ -78,6 +79,7 @@ pub(super) fn routes(backend: Backend) -> Router {
         attempts::routes(),
         jobs::routes(),
         job_status::routes(),
+        job_changes::routes(),
         figures::routes(),
     ];
     let backend = Arc::new(backend);

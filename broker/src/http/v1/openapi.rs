@@ -51,6 +51,7 @@ fn the_committed_document_describes_the_routes() {
         super::attempts::Document::openapi(),
         super::jobs::Document::openapi(),
         super::job_status::Document::openapi(),
+        super::job_changes::Document::openapi(),
         super::figures::Document::openapi(),
     ];
     // Unlike nesting, merging keeps the operations of two groups that share a path.

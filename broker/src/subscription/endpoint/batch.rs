@@ -27,6 +27,8 @@ pub struct Batch {
     pub suspicion: Suspicion,
     /// Its messages were finished before, and get one attempt.
     pub is_redelivery: bool,
+    /// The same, but that is one of the attempts of a retry.
+    pub is_retry: bool,
     /// Its job is ahead of unfinished messages, which the call holds back. The job's results do not count, so it runs again after them.
     pub has_overtaken: bool,
     /// Its job began under another call, and perhaps in an earlier epoch.
@@ -53,7 +55,7 @@ pub struct Batch {
 
 impl Batch {
     pub fn new(request: Request, mut memory: TransitPermit) -> Self {
-        let Request { call, slices, topics, attempts, suspicion, is_redelivery, epoch, may_have_run, .. } = request;
+        let Request { call, slices, topics, attempts, suspicion, is_redelivery, is_retry, epoch, may_have_run, .. } = request;
         let messages = slices.iter().map(|slice| slice.count).sum();
         let bytes = slices.iter().map(|slice| slice.bytes.len()).sum();
         let first = slices.first().map_or(MessageId::MIN, |slice| slice.first);
@@ -67,6 +69,7 @@ impl Batch {
             attempts,
             suspicion,
             is_redelivery,
+            is_retry,
             has_overtaken: false,
             is_adopted: false,
             is_in_doubt: false,
@@ -97,6 +100,7 @@ impl Batch {
             attempts,
             suspicion,
             is_redelivery,
+            is_retry: false,
             has_overtaken: is_ahead,
             is_adopted: true,
             is_in_doubt: false,
@@ -155,7 +159,9 @@ impl Batch {
     }
 
     pub const fn origin(&self) -> FailureOrigin {
-        if self.is_redelivery {
+        if self.is_retry {
+            FailureOrigin::Retry
+        } else if self.is_redelivery {
             FailureOrigin::Redrive
         } else if self.is_spared {
             FailureOrigin::CallWithPromisedRetry

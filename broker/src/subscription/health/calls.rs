@@ -65,7 +65,9 @@ pub fn reply_to(
     let mut call = EndedCall { case, health, has_evidence, was_failing, now };
     let finding = call.observe(overlapped);
     match finding {
-        _ if case.origin == FailureOrigin::Redrive && may_have_failed_handler(case.outcome) => reply_to_redrive(&case),
+        _ if matches!(case.origin, FailureOrigin::Redrive | FailureOrigin::Retry) && may_have_failed_handler(case.outcome) => {
+            reply_to_redrive(&case)
+        }
         Finding::Reply(reply) => reply,
         Finding::Failure(cause) => call.reply_to_failure(cause, streak, task),
     }

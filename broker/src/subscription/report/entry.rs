@@ -50,6 +50,8 @@ pub enum Mover {
     Filter,
     /// A task's policy.
     Task(Stale),
+    /// A cancellation.
+    Cancel,
 }
 
 impl LogEntry {

@@ -32,7 +32,7 @@ pub use call_log::{CallLog, Calls};
 pub use entry::{LogEntry, Mover, What};
 pub use failure_file::FailureFile;
 pub use failures::{FailedCall, Failures, HeldTrace, Kept};
-pub use history::{Journal, StoredPast, Unstored};
+pub use history::{Journal, StoredPast, Trace, Traces, Unstored};
 pub use jobs::{FoundJobs, Job, Jobs, Stage};
 pub use reporter::{LOSS_SHOWN_MS, LastError, Reporter};
 pub use standing::{InFlightCall, Standing, StandingDoubt};

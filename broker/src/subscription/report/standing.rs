@@ -46,6 +46,8 @@ pub enum StandingDoubt {
 #[derive(Clone, Debug)]
 pub struct Standing {
     pub is_finished: bool,
+    /// A cancellation keeps it from being sent again, even if it is not finished yet.
+    pub is_cancelled: bool,
     /// Set if it counts as unfinished only because the partition's worker cannot tell yet.
     pub doubt: Option<StandingDoubt>,
     /// When a command has last made finished messages up to this one run again.

@@ -65,6 +65,10 @@ impl EndingRecorder {
                 self.stale.extend(ending.ids.iter().map(|ids| (ids.clone(), why)));
                 self.enter_skipped(ending, Mover::Task(why), checkpoint);
             }
+            (How::Cancelled(task), _) => {
+                self.context.reporter.tasks.count_skipped(task, ending.messages);
+                self.enter_skipped(ending, Mover::Cancel, checkpoint);
+            }
             // A pull consumer has read these messages itself.
             (How::Passed, Circumstances::Move(Mover::Commit)) => {}
             (How::Passed, Circumstances::Move(by)) => self.enter_skipped(ending, *by, checkpoint),

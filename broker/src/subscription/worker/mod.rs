@@ -49,6 +49,7 @@ pub use checks::STATES_BUILT;
 pub use commands::Commands;
 pub use commands::by_message::{KeyUnskippable, SkippedKey, Unskippable};
 pub use commands::by_task::Selected;
+pub use commands::cancel::{Cancelled, Uncancelled};
 pub use commands::interrupt::{Interrupted, Uninterrupted};
 pub use commands::jobs::list_jobs;
 pub use commands::redrive::{NO_ANSWER, REDELIVERY_PATIENCE};

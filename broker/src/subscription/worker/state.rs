@@ -164,7 +164,7 @@ impl WorkerState {
         while let Some(ending) = self.delivery.next_ending() {
             // A further seek can come between a replayed call and its result.
             let is_ordinary = matches!(&circumstances, Circumstances::Call(Some(report)) if !report.call.is_redelivery);
-            if (ending.how == How::Consumed || (ending.how == How::Repeated && is_ordinary))
+            if (matches!(ending.how, How::Consumed | How::Cancelled(_)) || (ending.how == How::Repeated && is_ordinary))
                 && let Some(replay) = self.checkpoint.past().replayed
             {
                 self.letters.on_consumed(&ending.ids, replay);

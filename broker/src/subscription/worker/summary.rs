@@ -116,6 +116,7 @@ impl WorkerState {
         let replayed = self.checkpoint.past().replayed.filter(|replayed| replayed.from <= id.timestamp);
         Standing {
             is_finished: message.is_finished,
+            is_cancelled: self.delivery.details().is_cancelled(id, stored),
             doubt: self.takeover.doubt_about(id, self.delivery.hold()).or(is_unread.then_some(StandingDoubt::Record)),
             replayed: replayed.map(|replayed| Moment(replayed.at)),
             is_after_checkpoint: id > report.checkpoint.id,

@@ -8,6 +8,7 @@ mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_protocol::filter::Filter;
@@ -15,6 +16,7 @@ use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::stored::StoredMessage;
+use hqueue_protocol::stored::StoredSlice;
 use thrift::protocol::{TBinaryInputProtocol, TSerializable};
 use tokio::sync::Semaphore;
 
@@ -35,7 +37,7 @@ use crate::time::Moment;
 /// Bounds the work of a page and the length of its cursor.
 const MAX_PARTITIONS: usize = 1024;
 const CONCURRENT_PAGES: usize = 8;
-const PEER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(15);
+const PEER_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
 pub struct BrowseQuery {
@@ -146,6 +148,20 @@ impl Browser {
         Ok(reply)
     }
 
+    /// Searches this broker's partitions for about `time`. Returns the messages in the order of the search, and the id and partition at
+    /// which it has stopped. That place has been searched only if the search is newest first.
+    pub async fn search_owned(
+        &self,
+        queue: &Queue,
+        search: &Search,
+        time: Duration,
+    ) -> Result<(Vec<StoredSlice>, Option<(MessageId, i16)>), Refusal> {
+        let _memory = self.budget.reserve(Origin::Client, Tenant::anonymous(None, search.queue.as_bytes())).await?;
+        let (summary, messages) = search.run(queue, time).await?;
+        let slices = messages.into_iter().filter_map(|raw| StoredSlice::from_stored(raw.into()).ok().flatten());
+        Ok((slices.collect(), summary.boundary.map(|boundary| (boundary.id, boundary.partition))))
+    }
+
     /// One result for each broker, and an error for each offline partition.
     async fn search_owners(&self, queue: &Queue, search: &Search) -> Vec<Result<(Summary, Vec<Vec<u8>>), Refusal>> {
         let (mut by_owner, mut results) = (BTreeMap::<_, Vec<Span>>::new(), Vec::new());
@@ -165,7 +181,7 @@ impl Browser {
     async fn search_at(&self, owner: Option<String>, queue: &Queue, search: Search) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
         let Some(address) = owner else {
             let _memory = self.budget.reserve(Origin::Client, Tenant::anonymous(None, search.queue.as_bytes())).await?;
-            return search.run(queue).await;
+            return search.run(queue, search::SEARCH_TIME).await;
         };
         // On the shared connection, a search would delay forwarded puts.
         let mut reply =

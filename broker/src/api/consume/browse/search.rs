@@ -18,7 +18,7 @@ use crate::peer::calls::{Search, Span};
 use crate::refusal::Refusal;
 
 /// Shared equally by the partitions. Each of them makes some progress however little time is left.
-const SEARCH_TIME: Duration = Duration::from_secs(1);
+pub(super) const SEARCH_TIME: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 256 << 10;
 /// Stores read only forward, so a backward search reads windows that grow to about these sizes.
 const WINDOW_BYTES: u64 = 2 << 20;
@@ -45,10 +45,10 @@ impl Search {
         Ok(queue.filter(self.topics.clone(), filter))
     }
 
-    pub(super) async fn run(&self, queue: &Queue) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
+    pub(super) async fn run(&self, queue: &Queue, time: Duration) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
         let (mut page, mut ends, mut damage) = (Page::new(self.limit, self.newest_first), Vec::new(), Vec::new());
         let filter = &self.filter(queue)?;
-        let share = SEARCH_TIME.div_f64(self.spans.len().max(1) as f64);
+        let share = time.div_f64(self.spans.len().max(1) as f64);
         for &Span { partition, from, to } in &self.spans {
             let end = queue.store.committed(partition)?.last.map_or(MessageId::MIN, MessageId::successor);
             ends.push(SortKey { id: end, partition });

@@ -117,7 +117,7 @@ impl Figures {
 /// Reads as few messages as possible, so the lag of a subscriber with a filter may be an upper bound.
 async fn total_lag(subscription: &Subscription) -> Result<u64, Refusal> {
     subscription.catch_up();
-    let mut lag = 0;
+    let mut lag = subscription.retry_load().iter().map(|load| load.due + load.running + load.waiting).sum();
     for worker in subscription.workers() {
         lag += worker.measure_lag(LagDetail::Count, 0).await?.messages;
     }

@@ -51,15 +51,24 @@ struct Entry<'a> {
 #[derive(Serialize, Deserialize)]
 enum Event<'a> {
     Call(#[serde(borrow)] StoredCall<'a>),
-    Buried { attempts: u32, error: &'a str },
+    Buried {
+        attempts: u32,
+        error: &'a str,
+    },
     SkippedBySeek,
     SkippedByHand,
     SkippedByFilter,
     SkippedAsExpired,
     SkippedAsMissed,
     Committed,
-    Filter { topics: Cow<'a, [Vec<u8>]>, prefixes: Cow<'a, BTreeSet<Vec<u8>>>, headers: Cow<'a, BTreeMap<String, Vec<u8>>> },
+    Filter {
+        topics: Cow<'a, [Vec<u8>]>,
+        prefixes: Cow<'a, BTreeSet<Vec<u8>>>,
+        headers: Cow<'a, BTreeMap<String, Vec<u8>>>,
+    },
     SkippedInCall,
+    /// A row with this event has no other kind, because 0.1.5 ignores the whole row.
+    Cancelled,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -136,6 +145,7 @@ impl<'a> Encoder<'a> {
             What::Buried { attempts, error, .. } => Event::Buried { attempts: *attempts, error: without_excerpt(error) },
             What::Skipped { by: Mover::Seek, .. } => Event::SkippedBySeek,
             What::Skipped { by: Mover::Interruption, .. } => Event::SkippedInCall,
+            What::Skipped { by: Mover::Cancel, .. } => Event::Cancelled,
             What::Skipped { by: Mover::Hand, .. } => Event::SkippedByHand,
             What::Skipped { by: Mover::Filter, .. } => Event::SkippedByFilter,
             What::Skipped { by: Mover::Task(Stale::Missed), .. } => Event::SkippedAsMissed,
@@ -222,6 +232,7 @@ impl Event<'_> {
             Self::Buried { attempts, error } => What::Buried { id: first, attempts, error: error.into() },
             Self::SkippedBySeek => What::Skipped { by: Mover::Seek, ids },
             Self::SkippedInCall => What::Skipped { by: Mover::Interruption, ids },
+            Self::Cancelled => What::Skipped { by: Mover::Cancel, ids },
             Self::SkippedByHand => What::Skipped { by: Mover::Hand, ids },
             Self::SkippedByFilter => What::Skipped { by: Mover::Filter, ids },
             Self::SkippedAsExpired => What::Skipped { by: Mover::Task(Stale::Expired), ids },

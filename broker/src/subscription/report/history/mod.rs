@@ -12,6 +12,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | `lookup` | Finds the entries of one message |
+//! | `traces` | Tells roughly what has happened to many messages |
 //! | `listing` | Lists a subscriber's calls, newest first |
 //! | `journal` | Holds new entries until they are stored, and writes them |
 //! | `run_times` | Keeps how long each task usually takes across restarts |
@@ -30,6 +31,7 @@ mod scan;
 #[cfg(test)]
 mod tests;
 mod thinning;
+mod traces;
 
 pub use journal::{Journal, Unstored};
 pub use keys::SubscriberId;
@@ -38,3 +40,4 @@ pub use lookup::StoredPast;
 pub(super) use rows::Noted;
 pub(super) use run_times::StoredRunTimes;
 pub(super) use thinning::Thinning;
+pub use traces::{Trace, Traces};

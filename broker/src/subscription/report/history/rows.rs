@@ -30,8 +30,9 @@ struct Piece<'a> {
 }
 
 impl Piece<'_> {
-    fn row(&self) -> (i16, SubscriberId, Place) {
-        (self.noted.partition, self.noted.subscriber, self.place)
+    fn row(&self) -> (i16, SubscriberId, Place, bool) {
+        let is_cancellation = matches!(self.noted.entry.what, What::Skipped { by: Mover::Cancel, .. });
+        (self.noted.partition, self.noted.subscriber, self.place, is_cancellation)
     }
 }
 
@@ -87,7 +88,9 @@ fn divide(entry: &LogEntry, add: &mut impl FnMut(Place, RangeInclusive<MessageId
         }
         What::Buried { id, .. } => add(cell_of(*id).0, *id..=*id),
         // Policies skip jobs all the time, and a lookup would have to read all later ranges.
-        What::Skipped { by: Mover::Task(_), ids } => ids.iter().for_each(|run| divide_into_cells(run, ranges, add)),
+        What::Skipped { by: Mover::Task(_) | Mover::Cancel, ids } => {
+            ids.iter().for_each(|run| divide_into_cells(run, ranges, add))
+        }
         What::Skipped { ids, .. } => ids.iter().for_each(|range| add(ranges, range.clone())),
         What::Moved { from, to, .. } => add(ranges, from.successor()..=*to),
         What::Topics { to, .. } => add(Place::Filters, *to..=*to),

@@ -55,7 +55,9 @@ impl Counting {
         let Some(counts) = &mut self.task_counts else { return };
         match (ending.how, circumstances) {
             _ if delivery.report().checkpoint.id >= counts.counted_to() && !reading.is_behind() => self.task_counts = None,
-            (How::Stale(_, task), _) | (How::Dead, &Circumstances::Letter(_, task)) => counts.remove(task, ending.messages),
+            (How::Stale(_, task) | How::Cancelled(task), _) | (How::Dead, &Circumstances::Letter(_, task)) => {
+                counts.remove(task, ending.messages)
+            }
             (How::Consumed, Circumstances::Call(Some(report))) => {
                 for (task, jobs) in report.tally.next_topics(u32::try_from(ending.messages).unwrap_or(u32::MAX)) {
                     counts.remove(task, jobs.into());

@@ -11,10 +11,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::by_message::KeyUnskippable;
+use super::cancel::Uncancelled;
 use super::inventory::{Inventory, messages_of};
 use super::jobs::waiting_job;
-use crate::subscription::checkpoint::Checkpointed;
 use crate::subscription::report::Jobs;
+use crate::subscription::worker::progress;
 use crate::subscription::worker::progress::keeper::{Keeper, PAGE_JOBS};
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
@@ -63,7 +64,7 @@ impl<'a> Selected<'a> {
 
     /// Counts the unfinished ones, whatever they wait for.
     pub async fn count(&self) -> SelectedCount {
-        self.count_within(SEARCH_WAIT).await
+        self.count_listed(Listing::Uncounted, SEARCH_WAIT).await
     }
 
     /// About the oldest of those that have neither a call nor a wait of their own, in ascending order.
@@ -101,16 +102,32 @@ impl<'a> Selected<'a> {
         if messages == 0 && is_exact {
             return Ok(SkippedJobs { messages, is_exact, remaining: 0 });
         }
-        worker.update(|state| add_skip(state, selection))?;
+        worker.update(|state| add_selection(state, Event::SkipSelected(selection)))?;
         self.store_checkpoint().await?;
         let is_over = |state: &WorkerState| {
             !(state.commands.sweeping.is_running || state.delivery.needs(Need::Letters) || state.delivery.needs(Need::Scan))
         };
         // The command reports what remains at the deadline.
         let _ = timeout(LETTERS_WAIT, worker.until(is_over)).await;
-        let left = self.count_within(RECOUNT_WAIT).await;
+        let left = self.count_listed(Listing::Uncounted, RECOUNT_WAIT).await;
         worker.context.checkpoints.write_now(worker).await;
         Ok(SkippedJobs { messages, is_exact, remaining: if left.is_exact { left.messages.min(messages) } else { messages } })
+    }
+
+    /// Keeps them from being sent, also after a restart. They end without dead letters, in the background.
+    pub async fn cancel(&self) -> Result<(), Uncancelled> {
+        let selection = self.selection.ok_or(Uncancelled::NotYet)?;
+        if self.worker.lock().progress.is_pulled() {
+            return Err(Uncancelled::IsPulled);
+        }
+        let added = self.worker.update(|state| add_selection(state, Event::CancelSelected(selection)));
+        added.map_err(|why| if why == KeyUnskippable::TooManySkips { Uncancelled::TooMany } else { Uncancelled::NotYet })?;
+        self.store_checkpoint().await.map_err(|_| Uncancelled::NotStored)
+    }
+
+    /// Counts those that wait for another attempt, or for an operator.
+    pub async fn count_waiting(&self) -> SelectedCount {
+        self.count_listed(Listing::SetBack, SEARCH_WAIT).await
     }
 
     /// Ends their waits, and returns how many it has ended when the command has to answer. Returns `None` if they cannot be found yet.
@@ -140,8 +157,8 @@ impl<'a> Selected<'a> {
         Inventory::new(self.worker, &self.worker.lock(), self.selection.into_iter().collect(), listing)
     }
 
-    async fn count_within(&self, patience: Duration) -> SelectedCount {
-        let mut inventory = self.inventory(Listing::Uncounted);
+    async fn count_listed(&self, listing: Listing, patience: Duration) -> SelectedCount {
+        let mut inventory = self.inventory(listing);
         let mut messages = 0;
         let search = async {
             while let Some(jobs) = inventory.next().await {
@@ -169,32 +186,23 @@ impl<'a> Selected<'a> {
     }
 
     async fn store_checkpoint(&self) -> Result<(), KeyUnskippable> {
-        let worker = self.worker;
-        // A write that was under way lacks the skip, so only the next one counts.
-        let commit = {
-            let _writing = worker.write_lock().lock().await;
-            let mut state = worker.lock();
-            state.checkpoint.touch();
-            state.checkpoint.commit(state.checkpoint.current().id)
-        };
-        worker.context.checkpoints.write_now(worker).await;
-        if worker.state.checkpoint().is_stored(commit) { Ok(()) } else { Err(KeyUnskippable::NotStored) }
+        if progress::store_checkpoint(self.worker).await { Ok(()) } else { Err(KeyUnskippable::NotStored) }
     }
 }
 
-fn add_skip(state: &mut WorkerState, selection: Selection) -> Result<(), KeyUnskippable> {
+fn add_selection(state: &mut WorkerState, event: Event<'_>) -> Result<(), KeyUnskippable> {
     if state.is_closed() || !state.delivery.report().phase.uses_record() {
         return Err(KeyUnskippable::NotYet);
     }
     // A job that waits for days keeps the checkpoint from passing the skips after it.
-    if state.delivery.details().skips().len() >= MAX_SKIPS {
+    if state.delivery.details().skips().len() + state.delivery.details().cancels().len() >= MAX_SKIPS {
         if !state.commands.sweeping.is_complete {
             state.commands.sweeping.is_due = true;
             return Err(KeyUnskippable::TooManySkips);
         }
         state.handle(Event::SkipsCompleted);
     }
-    state.handle(Event::SkipSelected(selection));
+    state.handle(event);
     state.checkpoint.touch();
     state.commands.sweeping.is_due = true;
     state.commands.sweeping.is_complete = false;

@@ -85,7 +85,7 @@ impl Commands<'_> {
     }
 
     /// Finds the message in memory, the record or the log. Returns `None` if it is finished.
-    async fn condemn(
+    pub(super) async fn condemn(
         &self,
         message: &StoredMessage<'_>,
         is_dry_run: bool,

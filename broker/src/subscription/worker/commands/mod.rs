@@ -8,15 +8,21 @@
 //! checkpoint, so that none of them is sent from then on. `sweeper` then makes dead letters of them in the background, a page at a time.
 //!
 //! `by_message` has the commands about one message or key, and `redrive` those that send a message once more. `interrupt` also stops
-//! running handlers, whose calls `cancellation` follows. `jobs` lists jobs, and `unfinished` says what a seek would drop.
+//! running handlers, whose calls `cancellation` follows. `cancel` stores a job's id as `by_task` stores a selection, and
+//! `cancelled_ids` sweeps those jobs. `retry` offers the attempts of dead jobs. `jobs` and `candidates` list jobs, and `unfinished` says what
+//! a seek would drop.
 
 pub mod by_message;
 pub mod by_task;
+pub mod cancel;
 mod cancellation;
+pub mod cancelled_ids;
+mod candidates;
 pub mod interrupt;
 pub mod inventory;
 pub mod jobs;
 pub mod redrive;
+mod retry;
 pub mod sweeper;
 pub mod unfinished;
 
@@ -28,6 +34,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use self::cancellation::Cancellations;
+use self::cancelled_ids::CancelledIds;
 use super::subscription_worker::SubscriptionWorker;
 
 /// The commands about single messages and keys.
@@ -38,12 +45,13 @@ pub struct Commands<'a>(pub &'a Arc<SubscriptionWorker>);
 pub struct CommandState {
     sweeping: Sweeping,
     cancellations: Cancellations,
+    cancelled_ids: CancelledIds,
 }
 
 /// The state of the task in `sweeper`.
 #[derive(Debug)]
 struct Sweeping {
-    /// There is a skip for which it has not started.
+    /// There is a selection for which it has not started.
     is_due: bool,
     is_running: bool,
     /// It has found no job that is left to condemn.
@@ -56,12 +64,14 @@ pub struct CommandSignal(Notify);
 
 impl CommandState {
     pub fn new(delivery: &Delivery) -> Self {
-        let sweeping = Sweeping { is_due: !delivery.details().skips().is_empty(), is_running: false, is_complete: false };
-        Self { sweeping, cancellations: Cancellations::default() }
+        let details = delivery.details();
+        let is_due = !(details.skips().is_empty() && details.cancels().is_empty());
+        let sweeping = Sweeping { is_due, is_running: false, is_complete: false };
+        Self { sweeping, cancellations: Cancellations::default(), cancelled_ids: CancelledIds::new(delivery) }
     }
 
     pub const fn can_rest(&self) -> bool {
-        !self.sweeping.is_running
+        !self.sweeping.is_running && self.cancelled_ids.can_rest()
     }
 
     /// Whether an operator has interrupted a message that this call still has.
@@ -72,6 +82,7 @@ impl CommandState {
     #[inline]
     pub fn observe(&mut self, event: &Event<'_>) {
         self.cancellations.observe(event);
+        self.cancelled_ids.observe(event);
     }
 }
 

@@ -1,9 +1,9 @@
-//! The task that makes dead letters of the jobs that were skipped by task, without waiting for their turns.
+//! The task that takes the jobs that were skipped or cancelled by task out of their lanes, without waiting for their turns.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Listing, Need, Occasion, Rows};
+use hqueue_delivery::{Action, Demand, Listing, Need, Occasion, Rows, Selection};
 use hqueue_protocol::stored::StoredMessage;
 use tokio::time::{Instant, sleep};
 
@@ -18,12 +18,12 @@ const MAX_PASSES: u32 = 8;
 /// Delivery cannot use its record during the scans and writes for a page. A page needs a few dozen, and the next pass does the rest.
 const MAX_ROUNDS: usize = 512;
 /// The wait after a pass that has failed doubles between these.
-const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+pub(super) const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// A page may have to wait until a crowd of keys before it has been sorted.
 const COLLECT_WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Found {
+pub(super) enum Found {
     Nothing,
     /// Only jobs that have to wait for their turns.
     Unreachable,
@@ -40,11 +40,15 @@ pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
     }
 }
 
-async fn run(worker: Arc<SubscriptionWorker>) {
-    // After a takeover, workers may yet report that some of these jobs are running or finished.
+/// After a takeover, workers may yet report that some of the jobs are running or finished.
+pub(super) async fn await_reports(worker: &SubscriptionWorker) {
     let patience = worker.context.options().worker_timeout().saturating_sub(worker.lock().takeover.age());
     let is_known = |state: &WorkerState| !(state.delivery.hold().awaits_jobs() || state.delivery.hold().awaits_results());
     let _ = tokio::time::timeout(patience, worker.until(is_known)).await;
+}
+
+async fn run(worker: Arc<SubscriptionWorker>) {
+    await_reports(&worker).await;
     let mut backoff = BACKOFF.0;
     let mut passes = 0;
     let mut found = Found::Condemned;
@@ -69,26 +73,47 @@ async fn run(worker: Arc<SubscriptionWorker>) {
 
 /// Returns `None` if it has to be repeated.
 async fn pass(worker: &Arc<SubscriptionWorker>) -> Option<Found> {
+    // A condemned job is cancelled only for as long as its selection is kept.
+    let cancelled = pass_over(worker, |state| state.delivery.details().cancels(), Listing::Unfinished).await?;
+    let skipped = pass_over(worker, |state| state.delivery.details().skips(), Listing::Uncondemned).await?;
+    Some(cancelled.max(skipped))
+}
+
+async fn pass_over(
+    worker: &Arc<SubscriptionWorker>,
+    selections: fn(&WorkerState) -> &[Selection],
+    listing: Listing,
+) -> Option<Found> {
     let mut inventory = {
         let state = worker.lock();
-        Inventory::new(worker, &state, state.delivery.details().skips().to_vec(), Listing::Uncondemned)
+        if selections(&state).is_empty() {
+            return Some(Found::Nothing);
+        }
+        Inventory::new(worker, &state, selections(&state).to_vec(), listing)
     };
     let mut found = Found::Nothing;
     while let Some(slices) = inventory.next().await {
         let jobs: Vec<_> = messages_of(&slices).collect();
         for page in jobs.chunks(PAGE_JOBS) {
-            found = found.max(sweep(worker, page).await?);
-            // Condemned jobs that pile up would be stored in the record first.
-            worker.until(|state| state.is_closed() || !state.delivery.needs(Need::Letters)).await;
+            found = found.max(sweep(worker, page, |_, _| ()).await?);
+            if listing == Listing::Uncondemned {
+                // Condemned jobs that pile up would be stored in the record first.
+                worker.until(|state| state.is_closed() || !state.delivery.needs(Need::Letters)).await;
+            }
         }
-        if worker.lock().delivery.details().skips().is_empty() {
+        if selections(&worker.lock()).is_empty() {
             return Some(Found::Nothing);
         }
     }
     inventory.is_exact().then_some(found)
 }
 
-async fn sweep(worker: &Arc<SubscriptionWorker>, jobs: &[StoredMessage<'_>]) -> Option<Found> {
+/// `on_swept` gets each job that needs no further round, while its lane is still in memory.
+pub(super) async fn sweep(
+    worker: &Arc<SubscriptionWorker>,
+    jobs: &[StoredMessage<'_>],
+    on_swept: impl Fn(&mut WorkerState, &StoredMessage<'_>),
+) -> Option<Found> {
     // Under `--max-span`, the first jobs of the page can make room for the others.
     let is_collected = ahead::collect(worker, None, jobs.last()?.id, Instant::now() + COLLECT_WAIT).await.is_ok();
     let mut keeper = Keeper::new(worker).await;
@@ -101,7 +126,9 @@ async fn sweep(worker: &Arc<SubscriptionWorker>, jobs: &[StoredMessage<'_>]) -> 
         if swept.has_condemned {
             found = Found::Condemned;
         }
-        left.retain(|job| swept.left.binary_search(&job.id).is_ok());
+        for job in left.extract_if(.., |job| swept.left.binary_search(&job.id).is_err()) {
+            on_swept(&mut worker.lock(), &job);
+        }
         if left.is_empty() {
             break;
         }

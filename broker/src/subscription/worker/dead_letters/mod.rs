@@ -72,7 +72,7 @@ impl Letters {
         self.traces.insert(id, trace);
     }
 
-    /// Has the letters of these messages removed, if they have succeeded in this replay.
+    /// Has the letters of these messages removed, if they have succeeded or were cancelled in this replay.
     pub fn on_consumed(&mut self, ids: &[RangeInclusive<MessageId>], replay: Replayed) {
         self.replayed.add(ids, replay);
     }

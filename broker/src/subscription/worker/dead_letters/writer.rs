@@ -40,9 +40,17 @@ const MAX_READS: usize = 64;
 #[derive(Default)]
 struct LetterBatch {
     letters: Vec<DeadLetter>,
-    /// For each letter that the batch covers, the topic of its message if that still exists.
-    topics: Vec<Option<TopicId>>,
+    /// One for each letter that the batch covers.
+    fates: Vec<Fate>,
     bytes: usize,
+}
+
+/// What becomes of a condemned message, with its topic.
+#[derive(Clone, Copy)]
+enum Fate {
+    Letter(TopicId),
+    Cancelled(TopicId),
+    Gone,
 }
 
 /// Starts the task if the state calls for it.
@@ -109,34 +117,33 @@ async fn store(worker: &Arc<SubscriptionWorker>) -> Result<(), String> {
     let action = worker.update(|state| if has_letters(context, state) { state.poll(Demand::Letters(limit)) } else { None });
     let Some(Action::StoreLetters(letters)) = action else { return Ok(()) };
     removal::spare(worker, &letters).await;
-    let topics = write(worker, &letters, turn).await?;
-    worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(topics)));
+    let fates = write(worker, &letters, turn).await?;
+    worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(fates)));
     worker.command_signal.notify();
     Ok(())
 }
 
-/// Finishes and logs the letters of a batch. Each comes with its topic, unless it had expired.
-fn finish<'a>(
-    context: &WorkerContext,
-    partition: i16,
-    state: &mut WorkerState,
-    batch: impl Iterator<Item = (&'a Letter, Option<TopicId>)>,
-) {
+/// Finishes and logs the letters of a batch.
+fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, batch: impl Iterator<Item = (&'a Letter, Fate)>) {
     let mut stored = Vec::new();
-    for (letter, topic) in batch {
+    for (letter, fate) in batch {
         let id = letter.id;
         state.letters.traces.remove(&id);
         // After a seek, or once another worker has taken over, it is no longer ours to finish.
         if state.is_closed() || state.delivery.details().state_of(id) != Some(MessageState::DeadLettering) {
             continue;
         }
-        if let Some(topic) = topic {
+        if let Fate::Letter(topic) = fate {
             if let Some(skip) = state.letters.skip.take_if(|skip| skip.0 == id) {
                 // The requester may have timed out.
                 let _ = skip.1.send(Ok(()));
             }
             state.handle_with(Event::DeadLettered(id), Circumstances::Letter(letter, topic));
             stored.push(letter);
+        } else if let Fate::Cancelled(topic) = fate {
+            state.handle(Event::LetterCancelled(id, topic));
+            // It says nothing about the dead-letter queue.
+            continue;
         } else {
             state.handle(Event::LetterMissed(id));
         }
@@ -153,12 +160,8 @@ fn finish<'a>(
     }
 }
 
-/// Stores the first of these letters, and returns for each of them the topic of its message if that still existed.
-async fn write(
-    worker: &Arc<SubscriptionWorker>,
-    letters: &[Letter],
-    turn: LetterPass<'_>,
-) -> Result<Vec<Option<TopicId>>, String> {
+/// Stores the first of these letters, and returns the fate of each.
+async fn write(worker: &Arc<SubscriptionWorker>, letters: &[Letter], turn: LetterPass<'_>) -> Result<Vec<Fate>, String> {
     let context = &worker.context;
     let pool = &context.budget.letters;
     let tenant = Tenant::anonymous(None, context.reporter.queue.as_bytes());
@@ -167,7 +170,7 @@ async fn write(
         let memory = context.budget.reserve(if letters.len() > 1 { BATCH_BYTES + READ_BYTES } else { 0 }).await;
         let batch = read(worker, letters).await.map_err(|error| error.to_string())?;
         if batch.letters.is_empty() {
-            return Ok(batch.topics);
+            return Ok(batch.fates);
         }
         let needed = batch.bytes + WRITE_BYTES;
         grant = grant.or_else(|| pool.try_reserve(tenant, needed));
@@ -187,7 +190,7 @@ async fn write(
         Err(_) => keep.await?,
     }
     drop(grant);
-    Ok(batch.topics)
+    Ok(batch.fates)
 }
 
 /// Reads the messages of as many letters as fit in a batch. The letters are sorted by id.
@@ -216,9 +219,15 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
             }
         }
         let Some(mut message) = next.take_if(|message| message.first == letter.id) else {
-            batch.topics.push(None);
+            batch.fates.push(Fate::Gone);
             continue;
         };
+        if let Some(stored) = message.messages().flatten().next()
+            && worker.lock().delivery.details().is_cancelled(letter.id, Some(&stored))
+        {
+            batch.fates.push(Fate::Cancelled(TopicId::of(stored.topic)));
+            continue;
+        }
         let trace = trace_of(worker, letter);
         let bytes = message.bytes.len() + letter.error.len() + trace.as_ref().map_or(0, String::len) + LETTER_BYTES;
         if batch.bytes + bytes <= BATCH_BYTES {
@@ -229,7 +238,7 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
         }
         batch.bytes += bytes;
         let topic = message.messages().flatten().next().map(|message| message.topic);
-        batch.topics.push(Some(context.reporter.tasks.admit(topic.unwrap_or_default())));
+        batch.fates.push(Fate::Letter(context.reporter.tasks.admit(topic.unwrap_or_default())));
         batch.letters.push(DeadLetter {
             queue: context.reporter.queue.clone(),
             subscriber: context.reporter.name.clone(),

@@ -139,8 +139,14 @@ pub async fn open(worker: &Arc<SubscriptionWorker>) {
     let _ = timeout(FLUSH_TIMEOUT, Box::pin(load)).await;
 }
 
-/// Writes whatever a restart would lose.
-pub async fn flush(worker: &Arc<SubscriptionWorker>) {
+/// Like [`flush`], and also waits for a write that is under way, which may yet fail.
+pub async fn confirm(worker: &Arc<SubscriptionWorker>) -> bool {
+    let is_idle = timeout(FLUSH_TIMEOUT, Keeper::new(worker)).await.is_ok();
+    is_idle && flush(worker).await
+}
+
+/// Writes whatever a restart would lose, and returns whether that has succeeded.
+pub async fn flush(worker: &Arc<SubscriptionWorker>) -> bool {
     store_deferred(worker);
     let has_changes = || {
         let state = worker.lock();
@@ -148,7 +154,7 @@ pub async fn flush(worker: &Arc<SubscriptionWorker>) {
     };
     worker.lock().handle(Event::Review { wall_ms: worker.context.store.now().latest_ms });
     if !has_changes() {
-        return;
+        return true;
     }
     let write = async {
         let mut keeper = Keeper::new(worker).await;
@@ -165,7 +171,7 @@ pub async fn flush(worker: &Arc<SubscriptionWorker>) {
         Some(())
     };
     // Without the write, a restart repeats what a crash would.
-    let _ = timeout(FLUSH_TIMEOUT, Box::pin(write)).await;
+    timeout(FLUSH_TIMEOUT, Box::pin(write)).await == Ok(Some(()))
 }
 
 /// The methods return `None` after a failure, which they have dealt with.

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use hqueue_delivery::Delivery;
 use hqueue_protocol::id::MessageId;
+use tokio::sync::oneshot;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::Instant;
 
@@ -157,4 +158,24 @@ pub fn store_deferred(worker: &Arc<SubscriptionWorker>) {
 pub const fn note_streak_change(state: &mut WorkerState) {
     state.checkpoint.touch();
     state.progress.has_new_streak = true;
+}
+
+/// Writes the checkpoint with everything that has changed so far, and returns whether it is stored. Concurrent callers share a write.
+pub async fn store_checkpoint(worker: &Arc<SubscriptionWorker>) -> bool {
+    let (done, result) = oneshot::channel();
+    let writer = Arc::clone(worker);
+    // A write of the checkpoint is not cancel safe.
+    worker.context.scope.spawn(async move {
+        // A write that is under way lacks the latest change, so only the next one counts.
+        let commit = {
+            let _writing = writer.progress_locks.checkpoint.lock().await;
+            let mut state = writer.lock();
+            state.checkpoint.touch();
+            state.checkpoint.commit(state.checkpoint.current().id)
+        };
+        writer.context.checkpoints.store(Arc::clone(&writer) as _).await;
+        // The caller may have stopped waiting.
+        let _ = done.send(writer.state.checkpoint().is_stored(commit));
+    });
+    result.await.unwrap_or(false)
 }

@@ -1,0 +1,148 @@
+//! The jobs that must not be sent, because they were skipped or cancelled. `fail/skips.rs` explains what becomes of them.
+
+use std::collections::BTreeSet;
+
+use hqueue_metadata::Progress;
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredMessage;
+
+use super::lane::Lane;
+use super::selection::{Selection, Selections};
+use crate::ids::Ordinal;
+
+/// It is empty for nearly every partition, and then takes one word.
+#[derive(Clone, Debug, Default)]
+pub struct Skips(Option<Box<Sets>>);
+
+#[derive(Clone, Debug, Default)]
+struct Sets {
+    /// These jobs become dead letters.
+    skipped: Selections,
+    /// These jobs end without letters, even if they are skipped too.
+    cancelled: Selections,
+    /// The same for exactly these jobs.
+    cancelled_ids: BTreeSet<MessageId>,
+}
+
+impl Skips {
+    pub fn new(progress: &Progress) -> Self {
+        if progress.last_discarded().is_none() {
+            return Self::default();
+        }
+        Self(Some(Box::new(Sets {
+            skipped: Selections::new(&progress.skips),
+            cancelled: Selections::new(&progress.cancels),
+            cancelled_ids: progress.cancelled.iter().copied().collect(),
+        })))
+    }
+
+    /// Adds them to what is stored with the checkpoint.
+    pub fn describe(&self, progress: &mut Progress) {
+        if let Some(sets) = &self.0 {
+            progress.skips = sets.skipped.to_stored();
+            progress.cancels = sets.cancelled.to_stored();
+            progress.cancelled = sets.cancelled_ids.iter().copied().collect();
+        }
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub fn skipped(&self) -> &[Selection] {
+        self.0.as_ref().map_or(&[], |sets| sets.skipped.all())
+    }
+
+    pub fn cancelled(&self) -> &[Selection] {
+        self.0.as_ref().map_or(&[], |sets| sets.cancelled.all())
+    }
+
+    pub fn cancelled_ids(&self) -> &BTreeSet<MessageId> {
+        static NONE: BTreeSet<MessageId> = BTreeSet::new();
+        self.0.as_ref().map_or(&NONE, |sets| &sets.cancelled_ids)
+    }
+
+    /// Whether the job was skipped or cancelled.
+    #[inline]
+    pub fn covers(&self, message: &StoredMessage<'_>) -> bool {
+        self.0.as_ref().is_some_and(|sets| sets.skipped.covers(message) || sets.cancels(message))
+    }
+
+    pub fn cancels(&self, message: &StoredMessage<'_>) -> bool {
+        self.0.as_ref().is_some_and(|sets| sets.cancels(message))
+    }
+
+    /// The id below which all of a lane's messages are known to be skipped, or 0.
+    pub fn cover_of(&self, lane: &Lane) -> Ordinal {
+        self.0.as_ref().map_or(0, |sets| sets.skipped.cover_of(lane))
+    }
+
+    pub fn skip(&mut self, selection: Selection) {
+        self.0.get_or_insert_default().skipped.add(selection);
+    }
+
+    pub fn cancel(&mut self, selection: Selection) {
+        self.0.get_or_insert_default().cancelled.add(selection);
+    }
+
+    pub fn cancel_id(&mut self, id: MessageId) {
+        self.0.get_or_insert_default().cancelled_ids.insert(id);
+    }
+
+    /// Spares the messages after this position, which an operator wants delivered again.
+    pub fn end_at(&mut self, position: MessageId) {
+        self.shrink(|sets| {
+            sets.skipped.end_at(position);
+            sets.cancelled.end_at(position);
+            sets.cancelled_ids.retain(|id| *id <= position);
+        });
+    }
+
+    #[inline]
+    pub fn forget_passed(&mut self, checkpoint: MessageId) {
+        self.shrink(|sets| {
+            sets.skipped.forget_passed(checkpoint);
+            sets.cancelled.forget_passed(checkpoint);
+            while sets.cancelled_ids.first().is_some_and(|id| *id <= checkpoint) {
+                sets.cancelled_ids.pop_first();
+            }
+        });
+    }
+
+    pub fn forget_selections(&mut self) {
+        self.shrink(|sets| {
+            sets.skipped = Selections::default();
+            sets.cancelled = Selections::default();
+        });
+    }
+
+    pub fn forget_id(&mut self, id: MessageId) {
+        self.shrink(|sets| _ = sets.cancelled_ids.remove(&id));
+    }
+
+    #[inline]
+    fn shrink(&mut self, change: impl FnOnce(&mut Sets)) {
+        if let Some(sets) = &mut self.0 {
+            change(sets);
+            self.0.take_if(|sets| {
+                sets.skipped.all().is_empty() && sets.cancelled.all().is_empty() && sets.cancelled_ids.is_empty()
+            });
+        }
+    }
+}
+
+impl Sets {
+    fn cancels(&self, message: &StoredMessage<'_>) -> bool {
+        #[cfg(any(test, feature = "checks"))]
+        if CANCELS_NEIGHBOURS.get() && self.cancelled_ids.last() > Some(&message.id) {
+            return true;
+        }
+        self.cancelled_ids.contains(&message.id) || self.cancelled.covers(message)
+    }
+}
+
+#[cfg(any(test, feature = "checks"))]
+thread_local! {
+    /// A planted fault: a cancelled id also covers the jobs before it.
+    pub static CANCELS_NEIGHBOURS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}

@@ -1,0 +1,47 @@
+//! Cancels, retries and lists jobs, whatever their states.
+//!
+//! A job can be in three places: among the delayed puts, in its partition, or among the dead letters. These services find out which, and
+//! pass the request on to the broker that owns that place.
+
+mod by_id;
+mod by_selection;
+mod list;
+
+use hqueue_protocol::generated::TErrorCode;
+
+pub use self::by_id::JobChanges;
+pub use self::by_selection::SelectionChanges;
+pub use self::list::JobList;
+use crate::catalog::Queue;
+use crate::cluster::Feature;
+use crate::peer::job_calls::Verb;
+use crate::refusal::Refusal;
+use crate::subscription::TASK_SUBSCRIBER;
+
+/// The subscriber of a request, in which an empty name means that of the tasks.
+pub fn or_tasks(subscriber: &[u8]) -> &[u8] {
+    if subscriber.is_empty() { TASK_SUBSCRIBER.as_bytes() } else { subscriber }
+}
+
+fn subscriber_name(subscriber: &[u8]) -> String {
+    String::from_utf8_lossy(or_tasks(subscriber)).into_owned()
+}
+
+const fn feature_of(verb: Verb) -> Feature {
+    match verb {
+        Verb::Cancel => Feature::CANCEL,
+        Verb::Retry => Feature::RETRY,
+    }
+}
+
+/// A command does not create the subscriber of the tasks, because that would lose the options of the first worker.
+fn missing_subscriber(queue: &Queue, subscriber: &str) -> Refusal {
+    if subscriber != TASK_SUBSCRIBER {
+        return Refusal::no_subscriber(queue.name.as_str(), subscriber);
+    }
+    let text = format!(
+        "queue {} has had no worker yet, so its queued jobs cannot be changed: start a worker, or name another subscriber",
+        queue.name
+    );
+    Refusal::new(TErrorCode::WRONG_STATE, text)
+}

@@ -1,0 +1,71 @@
+//! Tells roughly what has happened to many messages of a partition, with one read for each cell. A list uses it to choose the jobs whose
+//! states are worth looking up.
+
+use std::collections::BTreeMap;
+
+use hqueue_protocol::id::MessageId;
+
+use super::codec::decode;
+use super::journal::Journal;
+use super::keys::{Place, SubscriberId, cell_of};
+use super::scan::Scan;
+use crate::refusal::Refusal;
+use crate::subscription::report::entry::{LogEntry, What};
+
+/// The latest thing that a message's cell says about it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trace {
+    Failed,
+    Consumed,
+    Dead,
+    Skipped,
+}
+
+#[derive(Debug)]
+pub struct Traces<'a> {
+    journal: &'a Journal,
+    partition: i16,
+    subscriber: SubscriberId,
+    unstored: Vec<LogEntry>,
+    cells: BTreeMap<Place, Vec<LogEntry>>,
+}
+
+impl<'a> Traces<'a> {
+    /// It keeps every cell that it reads, and misses later entries, so it suits one page of messages.
+    pub fn new(journal: &'a Journal, partition: i16, subscriber: SubscriberId) -> Self {
+        let mut unstored = Vec::new();
+        journal.visit_unstored(|noted| {
+            if noted.partition == partition && noted.subscriber == subscriber {
+                unstored.push(noted.entry.clone());
+            }
+        });
+        Self { journal, partition, subscriber, unstored, cells: BTreeMap::new() }
+    }
+
+    pub async fn of(&mut self, id: MessageId) -> Result<Option<Trace>, Refusal> {
+        let (place, _) = cell_of(id);
+        if !self.cells.contains_key(&place) {
+            let mut entries = Vec::new();
+            let mut scan = Scan::new(&*self.journal.table, self.partition, place.keys(Some(self.subscriber)));
+            while let Some((_, value)) = scan.next().await? {
+                entries.extend(decode(&value, None).into_iter().flatten());
+            }
+            self.cells.insert(place, entries);
+        }
+        let entries = self.cells.get(&place).into_iter().flatten().chain(&self.unstored);
+        let traces = entries.filter_map(|entry| Some((trace_in(&entry.what, id)?, entry.order)));
+        // A failed redrive or resend does not undo an ending.
+        Ok(traces.max_by_key(|(trace, order)| (*trace != Trace::Failed, *order)).map(|(trace, _)| trace))
+    }
+}
+
+fn trace_in(what: &What, id: MessageId) -> Option<Trace> {
+    match what {
+        What::Call(call) if call.applies_to(id) != Some(true) || call.is_busy() => None,
+        What::Call(call) if call.consumed_to >= Some(id) => Some(Trace::Consumed),
+        What::Call(_) => Some(Trace::Failed),
+        What::Buried { .. } if what.touches(id) => Some(Trace::Dead),
+        What::Skipped { .. } if what.touches(id) => Some(Trace::Skipped),
+        _ => None,
+    }
+}

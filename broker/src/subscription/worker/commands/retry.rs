@@ -1,0 +1,71 @@
+//! A partition's part in `retry`: it runs the attempts that the owner of the dead letters offers, and ends the wait of a retrying job.
+
+use hqueue_delivery::{Event, RetryOffer, RetryProgress, TopicId};
+use hqueue_protocol::id::MessageId;
+
+use super::Commands;
+use crate::subscription::report::{Mover, What};
+use crate::subscription::worker::progress::{self, keeper};
+
+impl Commands<'_> {
+    /// Makes or renews the offers, and says how far each has come. An offer that is not renewed for a few seconds is dropped.
+    pub async fn offer_retries(&self, offers: Vec<RetryOffer>) -> Vec<RetryProgress> {
+        let worker = self.0;
+        let can_call = worker.context.may_call(worker.partition());
+        let roster = worker.context.roster.lock().clone();
+        let is_unserved = |offer: &RetryOffer| {
+            let message = offer.message.as_ref().and_then(|slice| slice.messages().flatten().next());
+            message
+                .zip(roster.as_ref())
+                .is_some_and(|(message, roster)| roster.why_unserved(TopicId::of(message.topic)).is_some())
+        };
+        let progress: Vec<_> = worker.update(|state| {
+            let is_stopped = !can_call || state.is_closed() || state.is_stopped();
+            // The former owner may be running these very jobs.
+            let may_add = |offer: &RetryOffer| !is_stopped && !is_unserved(offer) && !state.awaits_former_owner();
+            let without_message = |offer: &RetryOffer| RetryOffer::new(offer.id, offer.retry, None);
+            let admitted: Vec<_> =
+                offers.iter().map(|offer| if may_add(offer) { offer.clone() } else { without_message(offer) }).collect();
+            state.handle(Event::RetriesOffered(&admitted));
+            let details = state.delivery.details();
+            let progress_of = |offer: &RetryOffer| match details.retried(offer.id, offer.retry) {
+                RetryProgress::Absent if is_stopped || is_unserved(offer) => RetryProgress::Untried,
+                progress => progress,
+            };
+            let progress: Vec<_> = offers.iter().map(progress_of).collect();
+            let untried = offers.iter().zip(&progress).filter(|(_, progress)| **progress == RetryProgress::Untried);
+            state.handle(Event::ResultsTaken(&untried.map(|(offer, _)| offer.id).collect::<Vec<_>>()));
+            progress
+        });
+        // The caller removes the accepted letters, so their successes have to survive a crash.
+        if progress.contains(&RetryProgress::Accepted) {
+            worker.context.reporter.calls.store().await;
+        }
+        progress
+    }
+
+    /// Follows the removal of these jobs' pending letters by a cancellation. Those that are in calls may still succeed.
+    pub fn withdraw_retries(&self, ids: &[MessageId]) {
+        let worker = self.0;
+        worker.update(|state| {
+            let details = state.delivery.details();
+            let mut cancelled: Vec<_> = ids.iter().filter(|id| details.redriven(**id) != Some(Ok(()))).collect();
+            cancelled.sort_unstable();
+            if !cancelled.is_empty() {
+                let ids = cancelled.into_iter().map(|id| *id..=*id).collect();
+                worker.context.note(worker.partition(), What::Skipped { by: Mover::Cancel, ids });
+            }
+            state.handle(Event::RetriesWithdrawn { ids, interrupts: false });
+        });
+    }
+
+    /// Whether the job's letter is offered or running here.
+    pub fn has_redrive_of(&self, id: MessageId) -> bool {
+        self.0.lock().delivery.details().is_offered_as_letter(id)
+    }
+
+    /// Stores the waits that have been ended, and returns whether a restart would know of that.
+    pub async fn confirm(&self) -> bool {
+        keeper::confirm(self.0).await && progress::store_checkpoint(self.0).await
+    }
+}
