@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"unicode/utf8"
 )
 
 // stampHeader names the delayed put from which a message was released.
@@ -16,8 +17,8 @@ var stampPattern = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^([[:xdigit:]]{12}([[:xdigit:]]{4})[[:xdigit:]]{16})(?:\.(\d+))?$`)
 })
 
-// JobID returns the id for [Queue.JobStatus], which can be stored, logged or put in a URL. It is empty for the empty receipt of a job that
-// is recorded or in a transaction.
+// JobID returns the id for [Queue.JobStatus], which can be stored, logged or put in a URL. It is empty for a job that is in a
+// transaction, or recorded without ids.
 func (r Receipt) JobID() string {
 	if r.Handle != "" || r.ID == (ID{}) {
 		return r.Handle
@@ -31,6 +32,14 @@ func (m Message) JobID() string {
 		return id
 	}
 	return storedJobID(m.Partition, m.ID)
+}
+
+// checkJobID leaves the form of the id to the broker, so that later versions can add forms.
+func checkJobID(jobID string) error {
+	if jobID == "" || !utf8.ValidString(jobID) {
+		return &Error{Code: CodeInvalid, cause: fmt.Errorf("invalid job id %q", jobID)}
+	}
+	return nil
 }
 
 func storedJobID(partition int, id ID) string {

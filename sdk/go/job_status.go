@@ -2,9 +2,7 @@ package hqueue
 
 import (
 	"context"
-	"fmt"
 	"time"
-	"unicode/utf8"
 
 	"hqueue.invalid/sdk/go/internal/wire"
 )
@@ -50,9 +48,8 @@ type JobStatus struct {
 //
 // It fails with CodeInvalid if the id is malformed, and with [ErrBrokerTooOld] at a broker up to 0.1.4.
 func (q *Queue) JobStatus(ctx context.Context, jobID, subscriber string) (JobStatus, error) {
-	// Only the broker checks the form of the id, so that later versions can add forms.
-	if jobID == "" || !utf8.ValidString(jobID) {
-		return JobStatus{}, &Error{Code: CodeInvalid, cause: fmt.Errorf("invalid job id %q", jobID)}
+	if err := checkJobID(jobID); err != nil {
+		return JobStatus{}, err
 	}
 	arguments := wire.Fields{}.String(wire.GetJobStatusArgsQueueName, q.name).
 		String(wire.GetJobStatusArgsJobID, jobID).

@@ -14,6 +14,7 @@ import (
 func init() {
 	bridge.StoreJobs = storeJobs
 	bridge.PutNamedMany = putNamedMany
+	bridge.CancelJob = cancelJob
 	bridge.EnsureJobQueue = ensureJobQueue
 }
 

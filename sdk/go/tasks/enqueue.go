@@ -1,7 +1,6 @@
 package tasks
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	hqueue "hqueue.invalid/sdk/go"
 	"hqueue.invalid/sdk/go/internal/backoff"
 	"hqueue.invalid/sdk/go/internal/bridge"
-	"hqueue.invalid/sdk/go/internal/patience"
 )
 
 var storeJobs = bridge.StoreJobs.(func(context.Context, *hqueue.Queue, []hqueue.Put) ([]hqueue.Receipt, []error))
@@ -72,30 +70,6 @@ func (r *Registry) store(ctx context.Context, puts []hqueue.Put) ([]hqueue.Recei
 		}
 	}
 	return receipts, failures
-}
-
-// Cancel cancels the delayed job or the schedule with this name and key, and reports whether one was pending. An empty key means the name.
-// It retries like an enqueue. After a lost reply, the result is false if the first try had cancelled the job.
-func (r *Registry) Cancel(ctx context.Context, name, key string) (bool, error) {
-	if err := (hqueue.Put{Topic: "cancel", Name: name, Every: time.Second}).Validate(); err != nil {
-		return false, usagef("the name to cancel must have 1 to 255 bytes of UTF-8")
-	}
-	if recording := r.currentRecording(); recording != nil {
-		return recording.addCancel(RecordedCancel{Name: name, Key: key}), nil
-	}
-	client, end, err := r.beginCall()
-	if err != nil {
-		return false, err
-	}
-	defer end()
-	ctx = patience.With(ctx, &patience.Patience{})
-	wasPending, err := retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (bool, error) {
-		return client.Queue(r.queue).Cancel(ctx, name, cmp.Or(key, name))
-	})
-	if hqueue.CodeOf(err) == hqueue.CodeNotFound {
-		return false, nil
-	}
-	return wasPending, err
 }
 
 // retry repeats try after transient errors for up to limit. Once a try may have taken effect, it also ends at lastRepeat, unless that is zero.

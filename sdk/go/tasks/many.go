@@ -65,6 +65,21 @@ func (r *Registry) EnqueueAll(ctx context.Context, jobs []Job) (int, error) {
 	return b.run(ctx, slices.Values(jobs))
 }
 
+// EnqueueManyWithIDs is like [Registry.EnqueueAll], but returns the job ids in the order of the jobs. A duplicate has the id of the
+// earlier job. With a [*ManyError], the ids of the jobs that are not known to be stored are empty.
+//
+// If any job has a Transaction, it stores nothing and fails, because such a job gets its id only after the commit.
+func (r *Registry) EnqueueManyWithIDs(ctx context.Context, jobs []Job) ([]string, error) {
+	for i, job := range jobs {
+		if job.options.Transaction != nil {
+			return nil, usagef("job %d has a Transaction, so it gets its id only after the commit: use EnqueueAll or EnqueueManyIn", i)
+		}
+	}
+	b := bulk{registry: r, isFromSlice: true, ids: make([]string, len(jobs))}
+	_, err := b.run(ctx, slices.Values(jobs))
+	return b.ids, err
+}
+
 // EnqueueManyIn is like [Registry.EnqueueMany], but puts all jobs into the outbox of one transaction, with one statement for each chunk.
 // The transaction must stay open until it returns. A job cannot have a Name, an IdempotencyKey or a Transaction of its own.
 func (r *Registry) EnqueueManyIn(ctx context.Context, tx Transaction, jobs iter.Seq[Job]) (int, error) {
@@ -105,6 +120,8 @@ type bulk struct {
 	isFromSlice bool
 	taken       int
 	failed      []FailedJob
+	// ids has an entry for each job of EnqueueManyWithIDs, and is otherwise nil.
+	ids []string
 	// chunk holds the last jobs taken, which are not sent yet.
 	chunk []Job
 	bytes int
@@ -134,6 +151,7 @@ func (b *bulk) take(ctx context.Context, job Job) {
 	size := sizeOf(put)
 	// A failure reports the job as it was given, so that it can go into another transaction.
 	bound := job.in(b.transaction)
+	bound.needsID = b.ids != nil
 	cannotWait := job.options.Transaction != nil || (put.Name != "" && !b.isFromSlice)
 	goesAlone := job.registry != r || bound.err != nil || cannotWait || r.currentRecording() != nil
 	isOrdered := put.Key != "" && put.Delay == 0 && put.DeliverAt.IsZero()
@@ -145,10 +163,10 @@ func (b *bulk) take(ctx context.Context, job Job) {
 	}
 	switch {
 	case len(b.failed) > 0:
-		b.note(b.taken, job, usageError{ErrNotSent})
+		b.note(b.taken, job, hqueue.Receipt{}, usageError{ErrNotSent})
 	case goesAlone:
-		_, err := r.enqueue(ctx, bound)
-		b.note(b.taken, job, err)
+		receipt, err := r.enqueue(ctx, bound)
+		b.note(b.taken, job, receipt, err)
 	default:
 		b.chunk = append(b.chunk, job)
 		b.bytes += size
@@ -170,14 +188,16 @@ func (b *bulk) flush(ctx context.Context) {
 	for i, job := range b.chunk {
 		puts[i] = job.put
 	}
+	var receipts []hqueue.Receipt
 	var failures []error
 	if b.transaction != nil {
+		receipts = make([]hqueue.Receipt, len(puts))
 		failures = slices.Repeat([]error{b.registry.putInOutbox(ctx, b.transaction, puts)}, len(puts))
 	} else {
-		failures = b.store(ctx, puts)
+		receipts, failures = b.store(ctx, puts)
 	}
 	for i, job := range b.chunk {
-		b.note(b.taken-len(b.chunk)+i, job, failures[i])
+		b.note(b.taken-len(b.chunk)+i, job, receipts[i], failures[i])
 	}
 	clear(b.chunk)
 	b.chunk = b.chunk[:0]
@@ -186,11 +206,10 @@ func (b *bulk) flush(ctx context.Context) {
 	clear(b.slots)
 }
 
-// store sends the jobs with and without names at the same time, and returns an error or nil for each.
-func (b *bulk) store(ctx context.Context, puts []hqueue.Put) []error {
+// store sends the jobs with and without names at the same time, and returns a receipt or an error for each.
+func (b *bulk) store(ctx context.Context, puts []hqueue.Put) ([]hqueue.Receipt, []error) {
 	if len(b.slots) == 0 {
-		_, failures := b.registry.store(ctx, puts)
-		return failures
+		return b.registry.store(ctx, puts)
 	}
 	var named []*namedJob
 	var unnamed []hqueue.Put
@@ -201,25 +220,29 @@ func (b *bulk) store(ctx context.Context, puts []hqueue.Put) []error {
 			named = append(named, &namedJob{put: put})
 		}
 	}
+	var receipts []hqueue.Receipt
 	var failures []error
 	var storing sync.WaitGroup
 	if len(unnamed) > 0 {
-		storing.Go(func() { _, failures = b.registry.store(ctx, unnamed) })
+		storing.Go(func() { receipts, failures = b.registry.store(ctx, unnamed) })
 	}
 	b.registry.storeNamed(ctx, named...)
 	storing.Wait()
 	for i, put := range puts {
 		if put.Name != "" {
+			receipts = slices.Insert(receipts, i, named[0].receipt)
 			failures = slices.Insert(failures, i, named[0].err)
 			named = named[1:]
 		}
 	}
-	return failures
+	return receipts, failures
 }
 
-func (b *bulk) note(index int, job Job, err error) {
+func (b *bulk) note(index int, job Job, receipt hqueue.Receipt, err error) {
 	if err != nil {
 		b.failed = append(b.failed, FailedJob{Index: index, Job: job, Err: err, MaybeStored: maybeStored(err)})
+	} else if b.ids != nil {
+		b.ids[index] = receipt.JobID()
 	}
 }
 

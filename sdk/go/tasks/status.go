@@ -11,10 +11,10 @@ import (
 // Status reports what has become of a job, by the JobID of its receipt or message. Any process with the produce grant can call it.
 // It retries like an enqueue, and has the errors of [hqueue.Queue.JobStatus].
 //
-// During a recording the state is unknown for every id, including the empty one of a recorded job.
+// During a recording, a job that [Registry.CancelJob] has cancelled is skipped. The state is unknown for every other id, even an empty one.
 func (r *Registry) Status(ctx context.Context, jobID string) (hqueue.JobStatus, error) {
-	if r.currentRecording() != nil {
-		return hqueue.JobStatus{State: hqueue.JobUnknown, Reason: "recording"}, nil
+	if recording := r.currentRecording(); recording != nil {
+		return recording.status(jobID), nil
 	}
 	client, end, err := r.beginCall()
 	if err != nil {

@@ -10,5 +10,8 @@ var StoreJobs any
 // PutNamedMany is the function putNamedMany of package hqueue.
 var PutNamedMany any
 
+// CancelJob is the function cancelJob of package hqueue.
+var CancelJob any
+
 // EnsureJobQueue is the function ensureJobQueue of package hqueue.
 var EnsureJobQueue any

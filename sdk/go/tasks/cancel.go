@@ -1,0 +1,77 @@
+package tasks
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+	"sync"
+	"time"
+
+	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/bridge"
+	"hqueue.invalid/sdk/go/internal/patience"
+)
+
+var cancelJob = bridge.CancelJob.(func(context.Context, *hqueue.Queue, string, string) (bool, error))
+
+// jobIDPattern matches the id of a stored, a delayed or a recorded job. A timestamp in milliseconds has 13 digits, which tells an id
+// from a name such as 2027-01-31.
+var jobIDPattern = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(\d+-\d{13}-\d+|[[:xdigit:]]{32}(\.\d+)?|` + recordedIDPrefix + `\d+)$`)
+})
+
+// CancelJob cancels an unfinished job, by the JobID of its receipt or message. If the job is running, its context ends.
+// True means that the job is skipped with the reason cancelled, and does not start again. A repeated call is true too. False means that
+// the job has finished in another way, or is unknown.
+//
+// It retries like an enqueue. A scheduled job needs the produce grant, and one that is due the consume grant. It fails with CodeInvalid
+// if the id is empty or malformed, and with [hqueue.ErrBrokerTooOld] at a broker up to 0.1.5. It fails with CodeWrongState for the
+// next run of a schedule, and for a queued job if the queue has never had a worker.
+func (r *Registry) CancelJob(ctx context.Context, jobID string) (bool, error) {
+	if recording := r.currentRecording(); recording != nil {
+		return recording.addJobCancel(jobID)
+	}
+	client, end, err := r.beginCall()
+	if err != nil {
+		return false, err
+	}
+	defer end()
+	ctx = patience.With(ctx, &patience.Patience{})
+	return retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (bool, error) {
+		return cancelJob(ctx, client.Queue(r.queue), jobID, subscriber)
+	})
+}
+
+// Cancel cancels the delayed job or the schedule with this name and key, and reports whether one was pending. An empty key means the name.
+// It retries like an enqueue. After a lost reply, the result is false if the first try had cancelled the job.
+//
+// To cancel a job by its id, use [Registry.CancelJob]. Cancel logs a warning if it finds nothing and the name looks like an id.
+func (r *Registry) Cancel(ctx context.Context, name, key string) (bool, error) {
+	wasPending, err := r.cancelNamed(ctx, name, key)
+	if err == nil && !wasPending && jobIDPattern().MatchString(name) {
+		r.logger().Warn("hqueue: Cancel found no job with this name, which looks like a job id. Use CancelJob to cancel by id", "name", name)
+	}
+	return wasPending, err
+}
+
+func (r *Registry) cancelNamed(ctx context.Context, name, key string) (bool, error) {
+	if err := (hqueue.Put{Topic: "cancel", Name: name, Every: time.Second}).Validate(); err != nil {
+		return false, usagef("the name to cancel must have 1 to 255 bytes of UTF-8")
+	}
+	if recording := r.currentRecording(); recording != nil {
+		return recording.addCancel(RecordedCancel{Name: name, Key: key}), nil
+	}
+	client, end, err := r.beginCall()
+	if err != nil {
+		return false, err
+	}
+	defer end()
+	ctx = patience.With(ctx, &patience.Patience{})
+	wasPending, err := retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (bool, error) {
+		return client.Queue(r.queue).Cancel(ctx, name, cmp.Or(key, name))
+	})
+	if hqueue.CodeOf(err) == hqueue.CodeNotFound {
+		return false, nil
+	}
+	return wasPending, err
+}
