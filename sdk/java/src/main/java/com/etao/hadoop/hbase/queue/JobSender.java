@@ -4,6 +4,7 @@ import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
+import org.apache.thrift.TException;
 
 /**
  * Stores the jobs of one queue. Unlike a {@link Producer}, it holds only jobs whose callers are waiting, so it has nothing to flush, log or
@@ -121,6 +122,27 @@ public final class JobSender {
     }
   }
 
+  /** Makes one try to cancel a job, and returns whether the broker has applied that. */
+  public boolean cancelJob(String jobId, String subscriber, int patienceMs) throws HQueueException {
+    return queue.brokers.callAtMostOnce(0, patienceMs, "cancelJob",
+        out -> out.string(FieldIds.CANCEL_JOB_ARGS_QUEUE_NAME, queue.name)
+            .string(FieldIds.CANCEL_JOB_ARGS_JOB_ID, jobId)
+            .string(FieldIds.CANCEL_JOB_ARGS_SUBSCRIBER, subscriber),
+        JobSender::readApplied);
+  }
+
+  private static boolean readApplied(Decoder in) throws TException {
+    boolean isApplied = false;
+    while (in.nextField()) {
+      if (in.field() == FieldIds.JOB_CHANGE_APPLIED) {
+        isApplied = in.bool();
+      } else {
+        in.skip();
+      }
+    }
+    return isApplied;
+  }
+
   /** The pause after a number of consecutive failures. */
   public static long backoffMs(int failures) {
     return Threads.backoffMs(failures);
@@ -152,6 +174,11 @@ public final class JobSender {
   /** The error with which a recording refuses a job, as a broker would. */
   public static HQueueException invalid(String fault) {
     return new HQueueException(Code.INVALID, fault);
+  }
+
+  /** The error with which a recording refuses a cancellation, as a broker would. */
+  public static HQueueException wrongState(String fault) {
+    return new HQueueException(Code.WRONG_STATE, fault);
   }
 
   /** Wraps an error of the application's database. */

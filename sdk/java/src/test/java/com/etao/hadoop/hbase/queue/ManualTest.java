@@ -52,7 +52,7 @@ class ManualTest {
     });
     for (String line : List.of("stored as ", "cancelled true true", "billing order 18, attempt 1", "reporting order 18", "found order 18",
         "fetched order 18", "ACTIVE with a lag of 0", "the job is queued", "reminder cancelled: true", "mailing a@example.com, attempt 1",
-        "enqueued 2", "duplicate: false", "recorded c@example.com", "mailing d@example.com")) {
+        "enqueued 2", "duplicate: false", "offer cancelled: true", "recorded c@example.com", "mailing d@example.com")) {
       assertTrue(printed.contains(line), printed);
     }
   }

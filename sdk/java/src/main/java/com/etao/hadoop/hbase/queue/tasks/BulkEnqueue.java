@@ -3,6 +3,7 @@ package com.etao.hadoop.hbase.queue.tasks;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.JobPut;
 import com.etao.hadoop.hbase.queue.JobSender;
+import com.etao.hadoop.hbase.queue.PutResult;
 import com.etao.hadoop.hbase.queue.tasks.EnqueueManyException.Failure;
 import java.sql.Connection;
 import java.util.ArrayList;
@@ -50,14 +51,17 @@ final class BulkEnqueue {
   }
 
   private final Tasks tasks;
+  /** Collects the ids of the stored jobs, or is null. A job that is given twice keeps only its last id, so they cannot be read afterwards. */
+  private final List<String> ids;
   private final List<Failure> failures = new ArrayList<>();
   private Chunk filling = new Chunk();
   private Chunk inFlight = new Chunk();
   /** How many jobs are stored or among the failures. */
   private long settled;
 
-  BulkEnqueue(Tasks tasks) {
+  BulkEnqueue(Tasks tasks, List<String> ids) {
     this.tasks = tasks;
+    this.ids = ids;
   }
 
   long run(Iterable<Job> jobs) throws EnqueueManyException {
@@ -110,6 +114,9 @@ final class BulkEnqueue {
   private void enqueueAlone(Job job) {
     try {
       tasks.enqueue(job);
+      if (ids != null) {
+        ids.add(job.jobId());
+      }
     } catch (HQueueException error) {
       failures.add(new Failure(settled, job, error));
     }
@@ -161,7 +168,11 @@ final class BulkEnqueue {
     for (int index = 0; index < inFlight.jobs.size(); index++) {
       Job job = inFlight.jobs.get(index);
       try {
-        job.setReceipt(inFlight.puts.get(index).await());
+        PutResult receipt = inFlight.puts.get(index).await();
+        job.setReceipt(receipt);
+        if (ids != null) {
+          ids.add(receipt.jobId());
+        }
       } catch (HQueueException error) {
         failures.add(new Failure(settled, job, error));
       }

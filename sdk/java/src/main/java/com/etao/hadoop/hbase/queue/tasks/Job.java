@@ -131,7 +131,10 @@ public final class Job {
     this.receipt = receipt;
   }
 
-  /** The id for {@link Tasks#status}. It is null for a job that is in a transaction or not yet enqueued, and a placeholder for a recorded one. */
+  /**
+   * The id for {@link Tasks#status} and {@link Tasks#cancelJob}. It is null for a job that is in a transaction or not yet enqueued, and a
+   * placeholder for a recorded one.
+   */
   public String jobId() {
     return receipt == null ? recordedId : receipt.jobId();
   }
@@ -142,6 +145,7 @@ public final class Job {
   }
 
   void setRecorded(String id, boolean isDuplicate) {
+    receipt = null;
     recordedId = id;
     isRecordedDuplicate = isDuplicate;
   }

@@ -67,6 +67,10 @@ final class JobQueue {
     });
   }
 
+  boolean cancelJob(String jobId) throws HQueueException {
+    return sender().retry(patienceMs -> sender().cancelJob(jobId, SUBSCRIBER, patienceMs));
+  }
+
   JobStatus status(String jobId) throws HQueueException {
     return sender().retry(patienceMs -> sender().open(patienceMs).getJobStatus(jobId, SUBSCRIBER));
   }

@@ -28,6 +28,11 @@ final class Limits {
     return key;
   }
 
+  /** Only a broker checks the form of the id, so that later versions can add forms. */
+  static void checkJobId(String jobId) {
+    require(jobId != null && !jobId.isEmpty(), "the job id is null or empty: a job in a transaction has one only in its handler");
+  }
+
   /** Returns the key of a named job, which is its name unless it has another. */
   static String keyOfNamed(String name, String key) {
     checkName(name);

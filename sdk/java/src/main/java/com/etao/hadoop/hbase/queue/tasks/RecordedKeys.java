@@ -18,9 +18,10 @@ final class RecordedKeys {
       Pattern.CASE_INSENSITIVE | Pattern.DOTALL);
 
   private final Map<List<Object>, List<Object>> contentByScope = new HashMap<>();
+  private final Map<List<Object>, String> idByScope = new HashMap<>();
 
-  /** Remembers a job's idempotency key, and returns whether the job is a duplicate. */
-  boolean add(Job job) throws HQueueException {
+  /** Remembers a job's idempotency key, and returns the original's id for a duplicate, and otherwise the given one. */
+  String add(Job job, String id) throws HQueueException {
     long delayMs = job.getDelay() == null ? 0 : job.getDelay().toMillis();
     long deliverAtMs = job.getDeliverAt() == null ? 0 : job.getDeliverAt().toEpochMilli();
     Map<String, String> headers = new HashMap<>(job.options.headers);
@@ -32,6 +33,6 @@ final class RecordedKeys {
     if (original != null && !original.equals(content)) {
       throw JobSender.invalid("the idempotency key " + job.getIdempotencyKey() + " was already used for different content");
     }
-    return original != null;
+    return idByScope.computeIfAbsent(scope, absent -> id);
   }
 }

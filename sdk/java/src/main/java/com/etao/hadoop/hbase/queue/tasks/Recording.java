@@ -1,14 +1,20 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.JobSender;
+import com.etao.hadoop.hbase.queue.JobStatus;
+import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.HashSet;
+import java.util.HashMap;
 import java.util.List;
-import java.util.Set;
+import java.util.Map;
 
 /** The enqueues and cancellations of all threads, from {@link Tasks#record} until {@link #close}. None reaches a broker. Thread-safe. */
 public final class Recording implements AutoCloseable {
+  /** Starts the placeholder that a recorded job has as its id. */
+  static final String ID_PREFIX = "recorded-";
+
   /** A call of {@link Tasks#cancel}. */
   public static final class Cancellation {
     private final String name;
@@ -34,11 +40,15 @@ public final class Recording implements AutoCloseable {
     }
   }
 
+  private enum State { JOB, SCHEDULE, CANCELLED }
+
   private final Tasks tasks;
   private final List<Job> jobs = new ArrayList<>();
   private final List<Cancellation> cancellations = new ArrayList<>();
-  /** The name and key of each named job that has not been cancelled. */
-  private final Set<List<String>> pending = new HashSet<>();
+  private final List<String> jobCancellations = new ArrayList<>();
+  /** The id of each named job that has not been cancelled, by its name and key. */
+  private final Map<List<String>, String> pending = new HashMap<>();
+  private final Map<String, State> stateById = new HashMap<>();
   private final RecordedKeys keys = new RecordedKeys();
 
   Recording(Tasks tasks) {
@@ -69,6 +79,11 @@ public final class Recording implements AutoCloseable {
     return new ArrayList<>(cancellations);
   }
 
+  /** The ids that {@link Tasks#cancelJob} was given, in order. */
+  public synchronized List<String> getJobCancellations() {
+    return new ArrayList<>(jobCancellations);
+  }
+
   /** Ends the recording, which stays readable. */
   @Override
   public void close() {
@@ -76,18 +91,49 @@ public final class Recording implements AutoCloseable {
   }
 
   synchronized void enqueue(Job job) throws HQueueException {
-    boolean isDuplicate = job.getIdempotencyKey() != null && keys.add(job);
+    String newId = ID_PREFIX + (jobs.size() + 1);
+    String id = job.getIdempotencyKey() == null ? newId : keys.add(job, newId);
+    boolean isDuplicate = !id.equals(newId);
     jobs.add(job);
-    if (job.getTransaction() == null) {
-      job.setRecorded("recorded-" + jobs.size(), isDuplicate);
-    }
     if (job.getName() != null) {
-      pending.add(Arrays.asList(job.getName(), job.getKey()));
+      id = addPending(job, newId);
     }
+    stateById.put(newId, job.options.isSchedule() ? State.SCHEDULE : State.JOB);
+    if (job.getTransaction() == null) {
+      job.setRecorded(id, isDuplicate);
+    }
+  }
+
+  /** Returns the id of the job that has this job's name and key afterwards. */
+  private String addPending(Job job, String id) {
+    List<String> name = Arrays.asList(job.getName(), job.getKey());
+    String earlier = pending.get(name);
+    if (earlier != null && job.getIfPending() == IfPending.KEEP) {
+      return earlier;
+    }
+    pending.put(name, id);
+    return id;
   }
 
   synchronized boolean cancel(String name, String key) {
     cancellations.add(new Cancellation(name, key));
-    return pending.remove(Arrays.asList(name, key));
+    return pending.remove(Arrays.asList(name, key)) != null;
+  }
+
+  synchronized boolean cancelJob(String id) throws HQueueException {
+    jobCancellations.add(id);
+    State state = stateById.get(id);
+    if (state == null) {
+      return false;
+    } else if (state == State.SCHEDULE) {
+      throw JobSender.wrongState("job " + id + " is the next run of a schedule, so cancel it by its name");
+    }
+    stateById.put(id, State.CANCELLED);
+    pending.values().remove(id);
+    return true;
+  }
+
+  synchronized JobStatus status(String id) {
+    return stateById.get(id) == State.CANCELLED ? JobStatus.of("skipped", "cancelled") : JobStatus.of("unknown", "recording");
   }
 }

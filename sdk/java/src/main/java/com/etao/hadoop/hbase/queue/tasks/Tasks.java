@@ -4,14 +4,20 @@ import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.JobStatus;
 import com.etao.hadoop.hbase.queue.TaskPolicy;
 import java.io.Closeable;
+import java.util.ArrayList;
 import java.util.Collections;
+import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.regex.Pattern;
 
 /** The tasks of one queue. Define them here, enqueue them with {@link Task#enqueue}, and run them with a {@link Worker}. Thread-safe. */
 public final class Tasks implements Closeable {
+  /** The id of a stored, a delayed or a recorded job. A timestamp in milliseconds has 13 digits, which tells an id from a name such as 2027-01-31. */
+  private static final Pattern JOB_ID = Pattern.compile("\\d+-\\d{13}-\\d+|\\p{XDigit}{32}(\\.\\d+)?|" + Recording.ID_PREFIX + "\\d+");
+
   final JsonCodec codec;
   final boolean lossyArguments;
   final JobQueue queue;
@@ -64,7 +70,37 @@ public final class Tasks implements Closeable {
    * @throws EnqueueManyException if a job or the iterable fails. It says which jobs are stored.
    */
   public long enqueueMany(Iterable<Job> jobs) throws EnqueueManyException {
-    return new BulkEnqueue(this).run(Objects.requireNonNull(jobs, "jobs"));
+    return new BulkEnqueue(this, null).run(Objects.requireNonNull(jobs, "jobs"));
+  }
+
+  /**
+   * Like {@link #enqueueMany}, but returns the job ids in the order of the list. A duplicate has the id of the earlier job.
+   *
+   * @throws IllegalArgumentException before anything is stored, if a job has a transaction. Such a job gets its id only after the commit.
+   * @throws EnqueueManyException if a job fails. The jobs that are stored then have their {@link Job#jobId ids}.
+   */
+  public List<String> enqueueManyWithIds(List<Job> jobs) throws EnqueueManyException {
+    boolean hasTransaction = Objects.requireNonNull(jobs, "jobs").stream().anyMatch(job -> job != null && job.getTransaction() != null);
+    Limits.require(!hasTransaction, "a job in a transaction gets its id only after the commit: use enqueueMany");
+    List<String> ids = new ArrayList<>(jobs.size());
+    new BulkEnqueue(this, ids).run(jobs);
+    return ids;
+  }
+
+  /**
+   * Cancels an unfinished job by its {@link Job#jobId id}, and interrupts it if it is running. It retries as an enqueue does.
+   * A scheduled job needs the produce grant, and one that is due the consume grant.
+   *
+   * @return true if the job is {@code skipped} with the reason {@code cancelled}, and does not start again. A repeated call is true too.
+   *     False if the job has finished in another way, or is unknown.
+   * @throws HQueueException with {@code INVALID} if the id is malformed, and with {@code UNSUPPORTED} at a broker up to 0.1.5.
+   *     The code is {@code WRONG_STATE} for the next run of a schedule, and for a queued job if the queue has never had a worker.
+   * @throws IllegalArgumentException if the id is null or empty
+   */
+  public boolean cancelJob(String jobId) throws HQueueException {
+    Limits.checkJobId(jobId);
+    Recording current = recording.get();
+    return current != null ? current.cancelJob(jobId) : queue.cancelJob(jobId);
   }
 
   /** Like {@link #cancel(String, String)}, for a job that was enqueued without a key. */
@@ -74,25 +110,32 @@ public final class Tasks implements Closeable {
 
   /**
    * Cancels the job or schedule with this name and key, and retries as an enqueue does. When it returns, none is pending.
+   * To cancel a job by its id, use {@link #cancelJob}. This method logs a warning if it finds nothing and the name looks like an id.
    *
    * @return true if one was pending. If a reply was lost, it can be false although an earlier try has cancelled the job.
    */
   public boolean cancel(String name, String key) throws HQueueException {
     String actualKey = Limits.keyOfNamed(name, key);
     Recording current = recording.get();
-    return current != null ? current.cancel(name, actualKey) : queue.cancel(name, actualKey);
+    boolean wasPending = current != null ? current.cancel(name, actualKey) : queue.cancel(name, actualKey);
+    if (!wasPending && JOB_ID.matcher(name).matches()) {
+      WorkerLog.warn(Tasks.class, "cancel found no job named " + name + " in queue " + queue.name
+          + ", and that name looks like a job id. Use cancelJob to cancel by id");
+    }
+    return wasPending;
   }
 
   /**
    * Asks what has become of a job, by its {@link Job#jobId id}, and retries as an enqueue does. Any process with the produce grant can call
-   * it. During a recording the state is {@code unknown}.
+   * it. During a recording the state is {@code skipped} for a job that {@link #cancelJob} has cancelled, and otherwise {@code unknown}.
    *
    * @throws HQueueException with {@code INVALID} if the id is malformed, and with {@code UNSUPPORTED} at a broker up to 0.1.4
    * @throws IllegalArgumentException if the id is null or empty
    */
   public JobStatus status(String jobId) throws HQueueException {
-    Limits.require(jobId != null && !jobId.isEmpty(), "the job id is null or empty: a job in a transaction has one only in its handler");
-    return isRecording() ? JobStatus.of("unknown", "recording") : queue.status(jobId);
+    Limits.checkJobId(jobId);
+    Recording current = recording.get();
+    return current != null ? current.status(jobId) : queue.status(jobId);
   }
 
   /** Returns a new worker, which has no handlers and has not been started. */
