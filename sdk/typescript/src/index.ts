@@ -15,7 +15,7 @@ export type { Queue } from "./queue";
 export type { ScanOptions } from "./scan";
 export type { Explanation, Lag, Schedule, Standing } from "./status";
 export { EnqueueManyError, type JobFailure } from "./tasks/many";
-export type { Recording } from "./tasks/recording";
+export type { JobRecording, Recording } from "./tasks/recording";
 export type {
   DeclaredTask,
   EnqueueOptions,

@@ -259,6 +259,11 @@ class JobStatus(Struct):
     )
 
 
+class JobChange(Struct):
+    applied = False
+    thrift_spec = _spec(applied=(_fields.JOB_CHANGE_APPLIED, BOOL))
+
+
 class DelayedPut(Struct):
     handle = ""
     deliver_at_ms = 0

@@ -1,4 +1,4 @@
-"""What has become of a job. The broker chooses the state, and the SDK passes it on."""
+"""The calls that take a job's id, and the status that they return. The broker chooses the state, and the SDK passes it on."""
 
 from dataclasses import dataclass
 from datetime import datetime, timezone
@@ -37,14 +37,26 @@ RECORDED = JobStatus(state="unknown", reason="recording")
 """The answer in a unit test that has no broker to ask."""
 
 
-def encode(queue: str, job_id: str | None, subscriber: str | None) -> list[bytes]:
+def id_field(field: int, job_id: str | None) -> bytes:
     """Only the broker checks the form of the id, so that later versions can add forms."""
     if job_id is None:
         raise TypeError("job_id must be str, not None: a job that is enqueued in a transaction has an id only in its handler")
+    return _encode.text(field, "job_id", job_id)
+
+
+def encode(queue: str, job_id: str | None, subscriber: str | None) -> list[bytes]:
     return [
         _encode.string(_fields.GET_JOB_STATUS_ARGS_QUEUE_NAME, queue),
-        _encode.text(_fields.GET_JOB_STATUS_ARGS_JOB_ID, "job_id", job_id),
+        id_field(_fields.GET_JOB_STATUS_ARGS_JOB_ID, job_id),
         _encode.string(_fields.GET_JOB_STATUS_ARGS_SUBSCRIBER, "" if subscriber is None else subscriber),
+    ]
+
+
+def encode_cancel(queue: str, job_id: str | None, subscriber: str) -> list[bytes]:
+    return [
+        _encode.string(_fields.CANCEL_JOB_ARGS_QUEUE_NAME, queue),
+        id_field(_fields.CANCEL_JOB_ARGS_JOB_ID, job_id),
+        _encode.string(_fields.CANCEL_JOB_ARGS_SUBSCRIBER, subscriber),
     ]
 
 

@@ -2,7 +2,7 @@
 
 import { checkNumber } from "../check";
 import { DEFAULT_TIMEOUT_MS } from "../client";
-import { withJobId } from "../job-id";
+import { looksLikeJobId, withJobId } from "../job-id";
 import type { JobStatus } from "../job-status";
 import type { Log } from "../log";
 import type { Data } from "../message";
@@ -52,6 +52,7 @@ export class Enqueuer {
   recorder: Recorder | undefined;
   readonly #queue: string;
   readonly #sender: () => Sender;
+  readonly #log: Log;
   readonly #outbox: Outbox;
   readonly #timeoutMs: number;
 
@@ -59,6 +60,7 @@ export class Enqueuer {
   constructor(queue: string, sender: () => Sender, log: Log, timeoutMs = DEFAULT_TIMEOUT_MS) {
     this.#queue = queue;
     this.#sender = sender;
+    this.#log = log;
     this.#outbox = new Outbox(queue, log);
     this.#timeoutMs = checkTimeout(timeoutMs);
   }
@@ -70,7 +72,7 @@ export class Enqueuer {
     return withJobId(job.receipt);
   }
 
-  enqueueMany(jobs: Iterable<Job> | AsyncIterable<Job>, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<number> {
+  enqueueMany(jobs: Iterable<Job> | AsyncIterable<Job>, { signal, timeoutMs = this.#timeoutMs }: CallOptions, ids?: string[]): Promise<number> {
     const isIterable = typeof jobs === "object" && jobs !== null && (Symbol.iterator in jobs || Symbol.asyncIterator in jobs);
     if (!isIterable) throw new TypeError("enqueueMany takes an iterable or an async iterable of jobs");
     checkTimeout(timeoutMs);
@@ -79,17 +81,40 @@ export class Enqueuer {
     const many = new Many(
       (job) => QueueJob.prepare(job, this.#queue),
       (chunk) => this.#store(chunk, () => (sender ??= this.#sender()), timeoutMs, signal),
+      ids,
     );
     return this.pending.track(many.run(jobs, signal));
   }
 
-  cancel(name: string, key: Data | undefined, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<boolean> {
-    return this.recorder?.cancel(name, key) ?? this.pending.track(this.#sender().cancel(name, key, checkTimeout(timeoutMs), signal));
+  async enqueueManyWithIds(jobs: readonly Job[], options: CallOptions): Promise<string[]> {
+    if (!Array.isArray(jobs)) throw new TypeError("enqueueManyWithIds takes an array of jobs");
+    const index = jobs.findIndex((job) => job instanceof QueueJob && job.options.transaction !== undefined);
+    if (index >= 0) throw new TypeError(`the job at index ${index} has a transaction, so it gets its id only after the commit: use enqueueMany`);
+    const ids = new Array<string>(jobs.length);
+    // The application may change its array while the call waits.
+    await this.enqueueMany([...jobs], options, ids);
+    return ids;
+  }
+
+  async cancel(name: string, key: Data | undefined, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<boolean> {
+    const { recorder } = this;
+    const call = recorder?.cancel(name, key) ?? this.pending.track(this.#sender().cancel(name, key, checkTimeout(timeoutMs), signal));
+    const wasPending = await call;
+    if (!wasPending && (looksLikeJobId(name) || recorder?.hasJob(name))) {
+      this.#log.write("warn", `nothing was cancelled: cancel takes a name, but "${name}" looks like a job id. Use cancelJob`);
+    }
+    return wasPending;
+  }
+
+  async cancelJob(jobId: string, subscriber: string, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<boolean> {
+    checkTimeout(timeoutMs);
+    if (this.recorder) return this.recorder.cancelJob(jobId);
+    return this.pending.track(this.#sender().cancelJob(jobId, subscriber, { signal, timeoutMs }));
   }
 
   async status(jobId: string, subscriber: string, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<JobStatus> {
     checkTimeout(timeoutMs);
-    if (this.recorder) return { state: "unknown", reason: "recording", attempts: 0 };
+    if (this.recorder) return this.recorder.status(jobId);
     return this.pending.track(this.#sender().client.jobStatus(this.#queue, jobId, { subscriber, signal, timeoutMs }));
   }
 

@@ -1,6 +1,7 @@
 // Enqueues the jobs of an iterable in chunks. It fills one chunk while the previous one is in flight.
 
 import { describe } from "../errors";
+import { receiptJobId } from "../job-id";
 import { abortable, soon } from "../time";
 import { isOutsideTransaction } from "./outbox";
 import { errorOf, notSent, type Outgoing, textOf, type Way } from "./outgoing";
@@ -76,6 +77,8 @@ class Chunk {
 export class Many {
   readonly #prepare: (job: Job) => Outgoing;
   readonly #store: (jobs: Outgoing[]) => Promise<unknown>;
+  /** Gets the id of each stored job at the job's index, if the caller wants them. */
+  readonly #ids: string[] | undefined;
   readonly #failures: JobFailure[] = [];
   #chunk = new Chunk();
   /** The job that did not fit into the chunk. Reading waits until it has room. */
@@ -85,9 +88,10 @@ export class Many {
   #isStopped = false;
   #isFromArray = false;
 
-  constructor(prepare: (job: Job) => Outgoing, store: (jobs: Outgoing[]) => Promise<unknown>) {
+  constructor(prepare: (job: Job) => Outgoing, store: (jobs: Outgoing[]) => Promise<unknown>, ids?: string[]) {
     this.#prepare = prepare;
     this.#store = store;
+    this.#ids = ids;
   }
 
   async run(jobs: Iterable<Job> | AsyncIterable<Job>, signal: AbortSignal | undefined): Promise<number> {
@@ -174,6 +178,8 @@ export class Many {
       for (const { outgoing } of entries) outgoing.error = error;
     }
     for (const { index, job, outgoing } of entries) {
+      const id = this.#ids && outgoing.receipt && receiptJobId(outgoing.receipt);
+      if (id) this.#ids[index] = id;
       if (outgoing.receipt) continue;
       this.#isStopped = true;
       this.#failures.push({ index, job, error: errorOf(outgoing), maybeStored: outgoing.maybeStored });

@@ -2,6 +2,8 @@
 
 import { checkText } from "../check";
 import { HQueueError } from "../errors";
+import { receiptJobId } from "../job-id";
+import type { JobStatus } from "../job-status";
 import { type Data, dataEntries } from "../message";
 import type { Receipt } from "../put";
 import { OUTBOX_RECEIPT } from "./outbox";
@@ -34,9 +36,20 @@ export interface Recording {
   stop(): void;
 }
 
+/** The result of `Tasks.record`. It extends `Recording`, because applications may implement that interface in their tests. */
+export interface JobRecording extends Recording {
+  /** The id of every `cancelJob`, in order. */
+  readonly cancelledJobs: readonly string[];
+}
+
 export class Recorder {
   readonly enqueued: Recording["enqueued"][number][] = [];
   readonly cancelled: Recording["cancelled"][number][] = [];
+  readonly cancelledJobs: string[] = [];
+  /** By the id of each recorded job. */
+  readonly #isCancelled = new Map<string, boolean>();
+  /** The handles of those that are the next run of a schedule. */
+  readonly #schedules = new Set<string>();
   /** The handle for each key and name. */
   readonly #pending = new Map<string, string>();
   /** The first job for each key and idempotency key. As in a broker, delayed jobs are kept apart. */
@@ -54,6 +67,10 @@ export class Recorder {
     this.enqueued.push({ task, args: JSON.parse(value), ...options });
     job.receipt = original ? { ...original.receipt, duplicate: true } : this.#receiptFor(options);
     if (slot && !original) this.#originals.set(slot, { content: contentOf(job), receipt: job.receipt });
+    const jobId = receiptJobId(job.receipt);
+    if (!jobId || job.receipt.duplicate) return;
+    this.#isCancelled.set(jobId, false);
+    if ((options.cron ?? options.everyMs) !== undefined) this.#schedules.add(jobId);
   }
 
   #receiptFor(options: EnqueueOptions): Receipt {
@@ -74,6 +91,28 @@ export class Recorder {
     const slot = slotOf(checkText("name", name), key);
     this.cancelled.push(key === undefined ? { name } : { name, key });
     return this.#pending.delete(slot);
+  }
+
+  hasJob(jobId: string): boolean {
+    return this.#isCancelled.has(jobId);
+  }
+
+  cancelJob(jobId: string): boolean {
+    if (this.#schedules.has(jobId) && [...this.#pending.values()].includes(jobId)) {
+      throw new HQueueError("WRONG_STATE", `job ${jobId} is the next run of a schedule: cancel the schedule by its name`);
+    }
+    this.cancelledJobs.push(jobId);
+    if (!this.hasJob(jobId)) return false;
+    this.#isCancelled.set(jobId, true);
+    for (const [slot, handle] of this.#pending) {
+      if (handle === jobId) this.#pending.delete(slot);
+    }
+    return true;
+  }
+
+  status(jobId: string): JobStatus {
+    if (this.#isCancelled.get(jobId)) return { state: "skipped", reason: "cancelled", attempts: 0 };
+    return { state: "unknown", reason: "recording", attempts: 0 };
   }
 }
 

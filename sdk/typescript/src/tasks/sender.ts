@@ -2,10 +2,13 @@
 
 import { type Client, ensureJobQueue, sessionOf } from "../client";
 import { hasCode } from "../errors";
+import * as F from "../fields";
 import type { Data } from "../message";
 import type { CallOptions } from "../net/link";
 import { Layout } from "../producer/layout";
 import type { Session } from "../session";
+import { resultOf } from "../wire/framing";
+import { Writer } from "../wire/writer";
 import { IdempotentCall } from "./idempotent";
 import { KeyOrder } from "./keys";
 import { Named } from "./named";
@@ -55,6 +58,14 @@ export class Sender {
 
   cancel(name: string, key: Data | undefined, timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
     return this.#named.cancel(name, key, timeoutMs, signal);
+  }
+
+  async cancelJob(jobId: string, subscriber: string, options: CallOptions): Promise<boolean> {
+    const args = new Writer()
+      .data(F.CANCEL_JOB_ARGS_QUEUE_NAME, this.#layout.queue)
+      .data(F.CANCEL_JOB_ARGS_JOB_ID, jobId)
+      .data(F.CANCEL_JOB_ARGS_SUBSCRIBER, subscriber);
+    return resultOf(await this.#session.queries.call("cancelJob", args.finish(), true, options)).bool(F.JOB_CHANGE_APPLIED);
   }
 
   #store(jobs: readonly Outgoing[], timeoutMs: number, signal: AbortSignal | undefined, isBulk: boolean): Promise<unknown> {

@@ -20,7 +20,7 @@ import { decodeArguments, encodeArguments } from "./arguments";
 import { Enqueuer, QueueJob } from "./enqueuer";
 import { type Definition, listener } from "./listener";
 import { IGNORED_POLICIES, IGNORED_SLOTS, policyOf } from "./policy";
-import { Recorder, type Recording } from "./recording";
+import { type JobRecording, Recorder } from "./recording";
 import { Sender } from "./sender";
 import { Startup } from "./startup";
 import type { DeclaredTask, Job, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
@@ -129,14 +129,34 @@ export class Tasks {
     return this.#enqueuer.enqueueMany(jobs, checkOptions("enqueueMany", options));
   }
 
-  /** Cancels a named job or a schedule, and returns whether it was pending. Without a key, the name is the key. */
+  /**
+   * Like `enqueueMany` for an array, and returns the id of each job in the same order. A duplicate has the id of its original. If any job has
+   * a transaction, it rejects with a `TypeError` and stores nothing, because such a job gets its id only after the commit.
+   */
+  async enqueueManyWithIds(jobs: readonly Job[], options: CallOptions = {}): Promise<string[]> {
+    return this.#enqueuer.enqueueManyWithIds(jobs, checkOptions("enqueueManyWithIds", options));
+  }
+
+  /** Cancels a named job or a schedule, and returns whether it was pending. Without a key, the name is the key. For an id, use `cancelJob`. */
   async cancel(job: { name: string; key?: Data | undefined }, options: CallOptions = {}): Promise<boolean> {
+    if (typeof job === "string") throw new TypeError("cancel takes { name, key }. To cancel a job by its id, use cancelJob");
     return this.#enqueuer.cancel(checkText("name", job.name), job.key, checkOptions("cancel", options));
   }
 
   /**
+   * Cancels a scheduled, queued, retrying or running job. A running one has its `signal` aborted. Returns true if the job is now `skipped` with
+   * the reason `cancelled`, also on a repeated call, and false if it is unknown or has ended in another way. A scheduled job needs the
+   * `produce` grant, and a due one `consume` for the subscriber `tasks`.
+   *
+   * An invalid id causes the same errors as in `status`, and a broker up to 0.1.5 `UNSUPPORTED`.
+   */
+  async cancelJob(jobId: string | undefined, options: CallOptions = {}): Promise<boolean> {
+    return this.#enqueuer.cancelJob(checkJobId(jobId), SUBSCRIBER, checkOptions("cancelJob", options));
+  }
+
+  /**
    * Says what has become of a job, by the `jobId` of its receipt or message. Any process with the `produce` grant can call it. It has the
-   * errors of `Client.jobStatus`. During a recording the state is `unknown`.
+   * errors of `Client.jobStatus`. During a recording the state is `unknown`, or `skipped` after `cancelJob`.
    */
   async status(jobId: string | undefined, options: CallOptions = {}): Promise<JobStatus> {
     return this.#enqueuer.status(checkJobId(jobId), SUBSCRIBER, checkOptions("status", options));
@@ -174,13 +194,13 @@ export class Tasks {
   }
 
   /** Records enqueues and cancels instead of sending them, until the recording is stopped. This is for unit tests. */
-  record(): Recording {
+  record(): JobRecording {
     const recorder = new Recorder();
     this.#enqueuer.recorder = recorder;
     const stop = () => {
       if (this.#enqueuer.recorder === recorder) this.#enqueuer.recorder = undefined;
     };
-    return { enqueued: recorder.enqueued, cancelled: recorder.cancelled, stop };
+    return { enqueued: recorder.enqueued, cancelled: recorder.cancelled, cancelledJobs: recorder.cancelledJobs, stop };
   }
 
   #sender(): Sender {

@@ -1,12 +1,13 @@
 """Enqueues the jobs of an iterable in chunks. The caller fills one chunk while the I/O thread stores the one before it."""
 
 import asyncio
-from collections.abc import AsyncIterable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterable, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar, cast
 
-from .. import _decode, _runtime
+from .. import _decode, _named, _runtime
 from .._errors import Error
+from .._message import Receipt
 from .._threads import Waiter
 from . import _outbox
 from ._entry import MAX_BYTES, MAX_JOBS, Caller, Entry, not_sent
@@ -14,6 +15,8 @@ from ._named_jobs import NamedJob, put_chunk
 from ._outlet import Outlet
 from ._sender import Sender
 from ._task import PreparedJob
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -80,11 +83,7 @@ class _Chunk:
 
 
 def enqueue(outlet: Outlet, jobs: Iterable[PreparedJob]) -> int:
-    try:
-        _Bulk(outlet, is_blocking=True, is_listed=type(jobs) in (list, tuple)).run(iter(jobs)).send(None)
-    except StopIteration as end:
-        return int(end.value)
-    raise AssertionError("a blocking enqueue was suspended")
+    return _complete(_Bulk(outlet, is_blocking=True, is_listed=type(jobs) in (list, tuple)).run(iter(jobs)))
 
 
 async def aenqueue(outlet: Outlet, jobs: Iterable[PreparedJob] | AsyncIterable[PreparedJob]) -> int:
@@ -92,16 +91,45 @@ async def aenqueue(outlet: Outlet, jobs: Iterable[PreparedJob] | AsyncIterable[P
     return await bulk.run(jobs if isinstance(jobs, AsyncIterable) else iter(jobs))
 
 
+def enqueue_with_ids(outlet: Outlet, jobs: Sequence[PreparedJob]) -> list[str]:
+    return _complete(_store_with_ids(outlet, jobs, is_blocking=True))
+
+
+async def aenqueue_with_ids(outlet: Outlet, jobs: Sequence[PreparedJob]) -> list[str]:
+    return await _store_with_ids(outlet, jobs, is_blocking=False)
+
+
+async def _store_with_ids(outlet: Outlet, jobs: Sequence[PreparedJob], *, is_blocking: bool) -> list[str]:
+    # The application may change its list while the call waits.
+    jobs = list(jobs)
+    for index, job in enumerate(jobs):
+        if isinstance(job, PreparedJob) and job._request.transaction is not None:
+            raise ValueError(f"the job at index {index} has a transaction, so it gets its id only after the commit: use enqueue_many")
+    ids = [""] * len(jobs)
+    await _Bulk(outlet, is_blocking=is_blocking, is_listed=True, ids=ids).run(jobs)
+    return ids
+
+
+def _complete(blocking: Coroutine[Any, Any, T]) -> T:
+    try:
+        blocking.send(None)
+    except StopIteration as end:
+        return cast(T, end.value)
+    raise AssertionError("a blocking enqueue was suspended")
+
+
 class _Bulk:
     """With `is_blocking`, the coroutines block instead of suspending, so they need no event loop."""
 
-    def __init__(self, outlet: Outlet, *, is_blocking: bool, is_listed: bool) -> None:
+    def __init__(self, outlet: Outlet, *, is_blocking: bool, is_listed: bool, ids: list[str] | None = None) -> None:
         _runtime.notice_fork()
         self._outlet = outlet
         self._target = outlet.target
         self._is_blocking = is_blocking
         self._is_listed = is_listed
         """Any other iterable may commit, cancel or block between two jobs, so one with a name or a transaction is stored before the next is read."""
+        self._ids = ids
+        """Gets the id of each stored job at the job's index, if the caller wants them."""
         self._taken = 0
         self._filling = _Chunk(0)
         self._caller: Caller | None = None
@@ -185,6 +213,9 @@ class _Bulk:
                 await done
             self._in_flight = None
             self._failed += [sent.failure(at, entry.outcome) for at, entry in sent.entries.items() if isinstance(entry.outcome, Error)]
+            if self._ids is not None and not self._failed:
+                for at, entry in sent.entries.items():
+                    self._note_id(sent.start + at, entry.result())
         chunk = self._filling
         self._filling = _Chunk(chunk.start + len(chunk.jobs))
         if (chunk.entries or len(chunk.named) > 1) and not self._failed:
@@ -203,12 +234,11 @@ class _Bulk:
         try:
             if self._failed:
                 raise not_sent()
-            if self._is_blocking:
-                target.put(*arguments)
-            else:
-                await target.aput(*arguments)
+            receipt = target.put(*arguments) if self._is_blocking else await target.aput(*arguments)
         except Exception as error:  # noqa: BLE001 - each database driver has its own errors
             self._failed += [chunk.failure(at, error) for at in range(len(chunk.jobs))]
+        else:
+            self._note_id(chunk.start, receipt)
 
     async def _ship(self, chunk: _Chunk) -> None:
         """Waits only for the named jobs."""
@@ -227,8 +257,16 @@ class _Bulk:
             else:
                 await _runtime.wait_on(storing)
             for at, job in chunk.named.items():
-                if not isinstance(job.outcome, _decode.Published):
+                if isinstance(job.outcome, _decode.Published):
+                    self._note_id(chunk.start + at, _named.receipt(job.outcome))
+                else:
                     self._failed.append(chunk.failure(at, job.outcome or not_sent()))
+
+    def _note_id(self, index: int, receipt: Receipt) -> None:
+        if self._ids is not None:
+            job_id = receipt.job_id
+            assert job_id is not None, "only a job in a transaction has no id"
+            self._ids[index] = job_id
 
 
 def _is_retryable(error: Exception) -> bool:

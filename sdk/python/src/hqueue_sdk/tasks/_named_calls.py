@@ -1,4 +1,4 @@
-"""Retries the calls that the broker does not deduplicate: puts and cancels by name, and reads of a job's status.
+"""Retries the calls that the broker does not deduplicate: puts by name, cancels by name or id, and reads of a job's status.
 
 Everything here runs on the I/O thread.
 """
@@ -24,6 +24,11 @@ async def cancel(destination: Destination, arguments: list[bytes]) -> bool:
         if has_code(error, ErrorCode.NOT_FOUND):
             return False
         raise
+
+
+async def cancel_job(destination: Destination, arguments: list[bytes]) -> bool:
+    change: _decode.JobChange = await Tries(destination, time.monotonic()).call("cancelJob", _decode.struct(_decode.JobChange), arguments)
+    return change.applied
 
 
 async def status(destination: Destination, arguments: list[bytes]) -> _job_status.JobStatus:

@@ -20,6 +20,7 @@ _TRACING_HEADER = re.compile(
     re.IGNORECASE | re.ASCII,
 )
 """A broker ignores these when it compares a repeat with the first job."""
+_CANCELLED = _job_status.JobStatus(state="skipped", reason="cancelled")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,11 +58,17 @@ class Recording(list[Enqueued]):
         super().__init__()
         self.cancelled: list[Cancelled] = []
         """Every `cancel`, in order."""
+        self.cancelled_jobs: list[str] = []
+        """The id of every `cancel_job`, in order."""
 
 
 class Recorder:
     def __init__(self) -> None:
         self.recording = Recording()
+        self.statuses: dict[str, _job_status.JobStatus] = {}
+        """By the id of each recorded job."""
+        self._schedules: set[str] = set()
+        """The handles of those that are the next run of a schedule."""
         self._pending: dict[tuple[str, bytes], str] = {}
         """The handle for each name and key."""
         self._firsts: dict[object, tuple[object, Receipt]] = {}
@@ -76,6 +83,10 @@ class Recorder:
         arguments, headers = _arguments.recorded(request.value, request.headers)
         receipt = self._deduplicate(request, self._receipt(request))
         self.recording.append(Enqueued(arguments=arguments, headers=headers, **given))
+        if receipt.job_id and not receipt.duplicate:
+            self.statuses[receipt.job_id] = _job_status.RECORDED
+            if request.is_schedule:
+                self._schedules.add(receipt.job_id)
         return receipt
 
     def _deduplicate(self, request: Request, receipt: Receipt) -> Receipt:
@@ -121,9 +132,26 @@ class Recorder:
     async def acancel(self, name: str, key: Data | None) -> bool:
         return self.cancel(name, key)
 
+    def cancel_job(self, job_id: str | None) -> bool:
+        _job_status.encode_cancel("", job_id, "")
+        assert job_id is not None
+        if job_id in self._schedules and job_id in self._pending.values():
+            raise BrokerError(f"job {job_id} is the next run of a schedule: cancel the schedule by its name", ErrorCode.WRONG_STATE)
+        self.recording.cancelled_jobs.append(job_id)
+        if job_id not in self.statuses:
+            return False
+        self.statuses[job_id] = _CANCELLED
+        for slot, handle in list(self._pending.items()):
+            if handle == job_id:
+                self._pending.pop(slot, None)
+        return True
+
+    async def acancel_job(self, job_id: str | None) -> bool:
+        return self.cancel_job(job_id)
+
     def status(self, job_id: str | None) -> _job_status.JobStatus:
         _job_status.encode("", job_id, None)
-        return _job_status.RECORDED
+        return self.statuses.get(job_id or "", _job_status.RECORDED)
 
     async def astatus(self, job_id: str | None) -> _job_status.JobStatus:
         return self.status(job_id)

@@ -124,6 +124,12 @@ class Sender:
     async def acancel(self, name: str, key: Data | None) -> bool:
         return await wait_on(self._cancel(name, key))
 
+    def cancel_job(self, job_id: str | None) -> bool:
+        return block_on(self._cancel_job(job_id))
+
+    async def acancel_job(self, job_id: str | None) -> bool:
+        return await wait_on(self._cancel_job(job_id))
+
     def status(self, job_id: str | None) -> JobStatus:
         return block_on(self._status(job_id))
 
@@ -132,6 +138,9 @@ class Sender:
 
     def _status(self, job_id: str | None) -> Job[JobStatus]:
         return _named_calls.status(self.destination, _job_status.encode(self.name, job_id, SUBSCRIBER))
+
+    def _cancel_job(self, job_id: str | None) -> Job[bool]:
+        return _named_calls.cancel_job(self.destination, _job_status.encode_cancel(self.name, job_id, SUBSCRIBER))
 
     def _put_named(self, request: Request) -> Job[Receipt]:
         return self._named.put(self.destination, self.named_job(request))

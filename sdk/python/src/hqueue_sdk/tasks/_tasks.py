@@ -2,10 +2,11 @@
 
 import contextlib
 import inspect
-from collections.abc import AsyncIterable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Sequence
 from datetime import timedelta
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
+from .. import _job_id
 from .._blocking import Client, Queue
 from .._health import State
 from .._job_status import JobStatus
@@ -13,6 +14,7 @@ from .._message import Data
 from .._policy import Missed, Policy
 from .._registration import Options
 from .._subscriber import DEFAULT_CONCURRENCY
+from .._threads import logger
 from . import _bulk, _schedules
 from ._arguments import Arguments
 from ._async_runner import AsyncRunner
@@ -181,16 +183,53 @@ class Tasks:
         """Like `enqueue_many`, for async code. If it is cancelled, any of the jobs that it has taken may be stored."""
         return await _bulk.aenqueue(self._outlet, jobs)
 
+    def enqueue_many_with_ids(self, jobs: Sequence[PreparedJob]) -> list[str]:
+        """Like `enqueue_many` for a list, and returns the id of each job in the same order. A duplicate has the id of its original.
+
+        If any job has a transaction, it raises `ValueError` and stores nothing, because such a job gets its id only after the commit.
+        """
+        return _bulk.enqueue_with_ids(self._outlet, jobs)
+
+    async def aenqueue_many_with_ids(self, jobs: Sequence[PreparedJob]) -> list[str]:
+        """Like `enqueue_many_with_ids`, for async code. If it is cancelled, any of the jobs may be stored."""
+        return await _bulk.aenqueue_with_ids(self._outlet, jobs)
+
     def cancel(self, name: str, *, key: Data | None = None) -> bool:
         """Cancels the delayed job or the schedule with this `name` and `key`, and returns whether one was pending.
 
         If a reply was lost, the result is that of the retry, which is False if the first try had cancelled the job.
+        To cancel a job by its id, use `cancel_job`.
         """
-        return self._outlet.target.cancel(name, key)
+        was_pending = self._outlet.target.cancel(name, key)
+        if not was_pending:
+            self._warn_if_job_id(name)
+        return was_pending
 
     async def acancel(self, name: str, *, key: Data | None = None) -> bool:
         """Like `cancel`, for async code. It uses no thread while it waits."""
-        return await self._outlet.target.acancel(name, key)
+        was_pending = await self._outlet.target.acancel(name, key)
+        if not was_pending:
+            self._warn_if_job_id(name)
+        return was_pending
+
+    def _warn_if_job_id(self, name: str) -> None:
+        recorder = self._outlet.recorder
+        if _job_id.looks_like_one(name) or (recorder is not None and name in recorder.statuses):
+            logger.warning("nothing was cancelled: cancel takes a name, but %r looks like a job id. Use cancel_job or acancel_job", name)
+
+    def cancel_job(self, job_id: str | None) -> bool:
+        """Cancels a scheduled, queued, retrying or running job. A running one is interrupted, but a blocking function may go on.
+
+        Returns True if the job is now `skipped` with the reason `cancelled`, also on a repeated call. Returns False if it is unknown or
+        has ended in another way. A scheduled job needs the `produce` grant, and a due one `consume` for the subscriber `tasks`.
+
+        An invalid id raises the same errors as in `status`. A broker up to 0.1.5 causes an `UnsupportedError`.
+        """
+        return self._outlet.target.cancel_job(job_id)
+
+    async def acancel_job(self, job_id: str | None) -> bool:
+        """Like `cancel_job`, for async code. It uses no thread while it waits."""
+        return await self._outlet.target.acancel_job(job_id)
 
     def status(self, job_id: str | None) -> JobStatus:
         """Asks what has become of a job, by the `job_id` of its receipt or message. Any process with the `produce` grant can call it.
@@ -249,7 +288,10 @@ class Tasks:
 
     @contextlib.contextmanager
     def recording(self) -> Iterator[Recording]:
-        """Records the enqueues and cancels of all threads, for a test without a broker. No task runs, and every status is `unknown`."""
+        """Records the enqueues and cancels of all threads, for a test without a broker. No task runs.
+
+        A recorded job is `skipped` after `cancel_job`. Every other status is `unknown`.
+        """
         previous = self._outlet.recorder
         recorder = Recorder()
         self._outlet.recorder = recorder
