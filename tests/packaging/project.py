@@ -52,7 +52,8 @@ class Project:
 
     def bill_three_orders(self, hqueue, *worker):
         with self.broker(hqueue), self.start("worker", *worker, until="billed order 1") as (_, log):
-            wait("the dead letter", lambda: "not approved" in self.run(hqueue, "dlq", "list", "jobs", "tasks"))
+            wait("the dead letter", lambda: "not approved" in self.run(hqueue, "jobs", "jobs", "tasks", "--state", "dead"))
             (self.directory / "approved").touch()
-            assert "1 accepted" in self.run(hqueue, "dlq", "redrive", "jobs", "tasks", "--yes")
+            self.run(hqueue, "retry", "jobs", "--task", "bill", "--yes")
+            wait("the retry", lambda: "billed order 2" in log.read_text())
             assert sorted(re.findall(r"billed order (\d)", log.read_text())) == ["0", "1", "2"]

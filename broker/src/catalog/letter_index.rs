@@ -30,6 +30,12 @@ const MAX_ACCEPTED: usize = 4 * hqueue_delivery::MAX_OFFERS;
 /// A drained queue can be used without an index, so its opening waits no longer for one. The first lookup indexes the rest.
 const DRAINED_INDEXING_TIME: Duration = Duration::from_millis(500);
 
+#[cfg(test)]
+thread_local! {
+    /// A planted fault for the simulation: a reload leaves out the pending letters.
+    pub static FORGETS_PENDING_LETTERS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 /// Rebuilt from the queue's messages when it is opened.
 #[derive(Debug, Default)]
 pub struct LetterIndex {
@@ -112,6 +118,10 @@ impl LetterIndex {
                     removed.insert(PackedId::new(letter), PackedId::new(message.id));
                     replaced.remove(&letter);
                 } else if let Some(origin) = letter_format::origin(|name| message.header(name)) {
+                    #[cfg(test)]
+                    if FORGETS_PENDING_LETTERS.get() && RetryMark::read(|name| message.header(name)).is_some() {
+                        continue;
+                    }
                     let letters = subscribers.entry(message.topic.to_vec()).or_default();
                     if let Some(earlier) = letters.put(origin, message.id, |name| message.header(name))
                         && removed.get(PackedId::new(earlier)).is_none()

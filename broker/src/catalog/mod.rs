@@ -17,6 +17,8 @@ mod registry;
 
 pub use create::{check_ownership_quota, create_queue, queue_exists, wait_for_owners, wait_until_served};
 pub use inbox::{Change, Inbox, StopRequest};
+#[cfg(test)]
+pub use letter_index::FORGETS_PENDING_LETTERS;
 pub use letter_index::{LetterIndex, LetterSummary};
 pub use losses::Loss;
 pub use pending_format::RetryMark;

@@ -8,6 +8,7 @@ use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::generated::{TErrorCode, TErrorReason};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::QueueName;
+use hqueue_storage::delayed::GROUP_BYTES;
 use hqueue_storage::delayed::{
     Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Rejection, Schedule, Scheduled,
 };
@@ -199,6 +200,8 @@ impl Releaser {
 
     async fn release_early(&mut self, handle: Handle) -> Result<bool, Refusal> {
         self.prepare().await.map_err(Refusal::not_stored)?;
+        let context = Arc::clone(&self.context);
+        let _memory = context.memory.reserve(context.queue.as_str(), GROUP_BYTES).await;
         let start = self.end_of_partition()?;
         let released = self.schedule.release_early(handle, self.now_ms()).await;
         if released.is_err() {

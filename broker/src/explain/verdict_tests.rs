@@ -375,7 +375,9 @@ fn nothing_is_said_that_is_not_known() {
                 assert!(is_done && began.is_some_and(|began| facts.id <= began), "{what}");
             }
             Verdict::Gone(why) => assert_eq!(facts.gone, Some(why), "{what}"),
-            Verdict::DeadLettered(letter) => assert_eq!(facts.letter, Some(letter), "{what}"),
+            Verdict::DeadLettered(letter) => assert!(letter.retry.is_none() && facts.letter == Some(letter), "{what}"),
+            Verdict::Retried(letter) => assert!(letter.retry.is_some() && facts.letter == Some(letter), "{what}"),
+            Verdict::Cancelled { .. } => panic!("no fact says that it was cancelled: {what}"),
             Verdict::Filtered { then } => assert!(then || facts.wanted == Some(false), "{what}"),
             Verdict::NotRead => assert!(standing.is_none() && !was_buried, "{what}"),
         }
@@ -412,7 +414,12 @@ fn any(random: &mut fastrand::Rng) -> Facts {
         window_is_full: maybe(random, 8),
         standing: (!maybe(random, 10)).then_some(standing),
         past: (0..random.usize(0..5)).map(|_| any_past(random)).collect(),
-        letter: maybe(random, 8).then(|| Letter { id: id(99), attempts: 1, error: String::new(), retry: None }),
+        letter: maybe(random, 8).then(|| Letter {
+            id: id(99),
+            attempts: 1,
+            error: String::new(),
+            retry: random.bool().then_some((Moment(5), true)),
+        }),
         first: maybe(random, 2).then(|| id(random.i64(1..11))),
         ahead: random.u64(0..3),
         last_error: maybe(random, 2).then(|| "no".to_owned()),

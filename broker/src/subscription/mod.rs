@@ -98,7 +98,7 @@ pub use transport::{
 };
 pub use trend::Trend;
 #[cfg(test)]
-pub use worker::STATES_BUILT;
+pub use worker::{CANCELS_WITHOUT_STORING, STATES_BUILT};
 pub use worker::{
     Cancelled, Commands, Interrupted, KeyUnskippable, LagDetail, MeasuredLag, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE,
     Retention, SeekPlan, Selected, SkippedKey, SubscriptionWorker, TaskWorkload, Uncancelled, Unfinished, Uninterrupted,

@@ -355,6 +355,11 @@ impl Hold {
         self.redriven.contains((worker, id))
     }
 
+    /// The same for any worker.
+    pub fn lists_any_redrive(&self, id: MessageId) -> bool {
+        self.redriven.has_message(id)
+    }
+
     /// Whether a job has missed the grace period, so that an earlier message of its key may have run again after it.
     pub(super) fn is_too_late(&self) -> bool {
         self.is_repeating && !self.is_waiting()

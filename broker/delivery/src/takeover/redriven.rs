@@ -63,6 +63,10 @@ impl Redriven {
         self.released.contains(&run) || self.inherited.contains(&run)
     }
 
+    pub(super) fn has_message(&self, id: MessageId) -> bool {
+        self.released.iter().chain(&self.inherited).any(|(_, message)| *message == id)
+    }
+
     pub(super) fn describe(&self, progress: &mut Progress) {
         let runs: BTreeSet<&Run> = self.running.values().chain(&self.released).collect();
         for (worker, id) in runs.into_iter().take(MAX_LISTED) {

@@ -49,6 +49,8 @@ pub use checks::STATES_BUILT;
 pub use commands::Commands;
 pub use commands::by_message::{KeyUnskippable, SkippedKey, Unskippable};
 pub use commands::by_task::Selected;
+#[cfg(test)]
+pub use commands::cancel::CANCELS_WITHOUT_STORING;
 pub use commands::cancel::{Cancelled, Uncancelled};
 pub use commands::interrupt::{Interrupted, Uninterrupted};
 pub use commands::jobs::list_jobs;

@@ -72,7 +72,14 @@ impl<'a> Finder<'a> {
                 found.end = Some(rank);
                 break;
             } else if let Found::Stored(slice) = look_up(&*self.queue.store, partition, id).await? {
-                let selected = slice.messages().flatten().filter(|message| self.question.selector.matches_message(message));
+                // The letters have the dead jobs that are being retried.
+                let worker = self.workers.get(&partition).filter(|_| self.question.state == ListedState::Retrying);
+                let has_ended =
+                    |message: &StoredMessage<'_>| worker.is_some_and(|worker| Commands(worker).has_ended(message) == Some(true));
+                let selected = slice
+                    .messages()
+                    .flatten()
+                    .filter(|message| self.question.selector.matches_message(message) && !has_ended(message));
                 found.jobs.extend(selected.map(|message| describe(&message)));
             }
         }
@@ -91,7 +98,11 @@ impl<'a> Finder<'a> {
             ListedState::Dead => commands.set_back(selection, true, MessageId::MIN, usize::MAX, None).await,
             _ => {
                 let from = self.order.ids_from(worker.partition(), *start).start;
-                commands.set_back(selection, false, from, *limit, Some(self.deadline)).await
+                let mut found = commands.set_back(selection, false, from, *limit, Some(self.deadline)).await;
+                if let Some((ids, _)) = &mut found {
+                    ids.extend(commands.recently_failed(from));
+                }
+                found
             }
         };
         let unreadable = || Refusal::offline(format!("the waiting jobs of partition {} cannot be read yet", worker.partition()));

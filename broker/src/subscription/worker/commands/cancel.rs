@@ -24,6 +24,12 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// The wait for workers that do not return ends without an event.
 const REPORTS_CHECK: Duration = Duration::from_millis(100);
 
+#[cfg(test)]
+thread_local! {
+    /// A planted fault for the simulation: the command answers before the checkpoint is stored.
+    pub static CANCELS_WITHOUT_STORING: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cancelled {
     /// It was waiting, and is never sent.
@@ -54,6 +60,10 @@ impl Commands<'_> {
                 worker.update(|state| add(state, message))?
             }
         };
+        #[cfg(test)]
+        if CANCELS_WITHOUT_STORING.get() && added == Cancelled::Certainly {
+            return Ok(added);
+        }
         // A repeated command also stores what an earlier one could not.
         if !progress::store_checkpoint(worker).await {
             return Err(Uncancelled::NotStored);
@@ -72,9 +82,8 @@ impl Commands<'_> {
         let worker = self.0;
         let deadline = Instant::now() + PATIENCE;
         self.withdraw_retries(&[id]);
-        // The former owner may have sent it, although the checkpoint has passed it.
-        let is_known = |state: &WorkerState| !state.delivery.hold().is_collecting() && !state.awaits_former_owner();
-        timeout_at(deadline, worker.until(is_known)).await.map_err(|_| Uncancelled::MayBeRunning)?;
+        // A retry has no place in the partition, so any wait for reports concerns it.
+        self.await_reports_of(MessageId::MIN, deadline).await?;
         worker.update(|state| {
             state.handle(Event::RetriesWithdrawn { ids: &[id], interrupts: true });
             let cancellation = state.commands.cancellations.begin(state.delivery.running(Target::Message(id)));

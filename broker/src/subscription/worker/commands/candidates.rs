@@ -51,6 +51,13 @@ impl Commands<'_> {
         }
     }
 
+    /// The jobs from `from` on whose latest failures are still in memory. Once a command has ended its wait, a job's lane no longer shows
+    /// that it has failed.
+    pub fn recently_failed(&self, from: MessageId) -> impl Iterator<Item = MessageId> {
+        let from = from.max(self.0.checkpoint().id.successor());
+        self.0.context.reporter.calls.last_failed_runs(self.0.partition(), |id| id >= from).into_keys()
+    }
+
     /// What memory alone says about a message: whether it is finished or cancelled, or `None` if that would take the record.
     pub fn has_ended(&self, message: &StoredMessage<'_>) -> Option<bool> {
         let state = match self.0.state.lock_if_awake() {

@@ -21,8 +21,10 @@ impl Commands<'_> {
         };
         let progress: Vec<_> = worker.update(|state| {
             let is_stopped = !can_call || state.is_closed() || state.is_stopped();
-            // The former owner may be running these very jobs.
-            let may_add = |offer: &RetryOffer| !is_stopped && !is_unserved(offer) && !state.awaits_former_owner();
+            // The former owner may be running these very jobs, or have left them running on a worker that has yet to return.
+            let may_return = state.takeover.age() < worker.context.options().worker_timeout();
+            let is_elsewhere = |id| state.awaits_former_owner() || (may_return && state.delivery.hold().lists_any_redrive(id));
+            let may_add = |offer: &RetryOffer| !is_stopped && !is_unserved(offer) && !is_elsewhere(offer.id);
             let without_message = |offer: &RetryOffer| RetryOffer::new(offer.id, offer.retry, None);
             let admitted: Vec<_> =
                 offers.iter().map(|offer| if may_add(offer) { offer.clone() } else { without_message(offer) }).collect();

@@ -8,7 +8,7 @@ use hqueue_protocol::stored::StoredMessage;
 use tokio::time::{Instant, sleep};
 
 use super::inventory::{Inventory, messages_of};
-use crate::subscription::worker::progress::keeper::{Keeper, PAGE_JOBS};
+use crate::subscription::worker::progress::keeper::{self, Keeper, PAGE_JOBS};
 use crate::subscription::worker::read::ahead;
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
@@ -64,10 +64,13 @@ async fn run(worker: Arc<SubscriptionWorker>) {
             backoff = BACKOFF.1.min(2 * backoff);
         }
     }
+    // A selection may be forgotten once it is complete, after which only the record keeps its jobs from running.
+    let has_cancels = !worker.lock().delivery.details().cancels().is_empty();
+    let is_complete = found == Found::Nothing && (!has_cancels || keeper::confirm(&worker).await);
     worker.update(|state| {
         let sweeping = &mut state.commands.sweeping;
         sweeping.is_running = false;
-        sweeping.is_complete = found == Found::Nothing && !sweeping.is_due;
+        sweeping.is_complete = is_complete && !sweeping.is_due;
     });
 }
 
@@ -116,6 +119,10 @@ pub(super) async fn sweep(
 ) -> Option<Found> {
     // Under `--max-span`, the first jobs of the page can make room for the others.
     let is_collected = ahead::collect(worker, None, jobs.last()?.id, Instant::now() + COLLECT_WAIT).await.is_ok();
+    // A cancelled job is counted for its task, which no worker may have declared.
+    for job in jobs.chunk_by(|one, next| one.topic == next.topic).flat_map(<[_]>::first) {
+        worker.context.reporter.tasks.admit(job.topic);
+    }
     let mut keeper = Keeper::new(worker).await;
     keeper.load_holders(jobs).await?;
     let mut found = Found::Unreachable;

@@ -225,7 +225,7 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
         if let Some(stored) = message.messages().flatten().next()
             && worker.lock().delivery.details().is_cancelled(letter.id, Some(&stored))
         {
-            batch.fates.push(Fate::Cancelled(TopicId::of(stored.topic)));
+            batch.fates.push(Fate::Cancelled(context.reporter.tasks.admit(stored.topic)));
             continue;
         }
         let trace = trace_of(worker, letter);
