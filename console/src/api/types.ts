@@ -317,6 +317,40 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/jobs/{job_id}/cancel": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Cancel an unfinished job, and interrupt it if it is running */
+        post: operations["cancel_job"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/jobs/{job_id}/retry": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Run a scheduled or retrying job now, or give a dead one new attempts */
+        post: operations["retry_job"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/lag": {
         parameters: {
             query?: never;
@@ -508,6 +542,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/cancel-jobs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Cancel the unfinished jobs of a task or key */
+        post: operations["cancel_jobs"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/subscribers/{subscriber}/commit": {
         parameters: {
             query?: never;
@@ -604,6 +655,23 @@ export interface paths {
         put?: never;
         /** Dead-letter one unfinished message or all of a key, and cancel their handlers */
         post: operations["interrupt"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/job-list": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List a subscriber's jobs in one state */
+        get: operations["list_jobs_by_state"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -757,6 +825,23 @@ export interface paths {
         put?: never;
         /** End the wait of one message, but not a pause */
         post: operations["resume_message"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/retry-jobs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Retry the dead and retrying jobs of a task or key */
+        post: operations["retry_jobs"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1131,6 +1216,23 @@ export interface components {
             };
             subscriber?: string | null;
         };
+        /** @description The result of cancelling or retrying the jobs of a task or key. */
+        ChangedJobs: {
+            /** @description Present if the work is not complete. Repeat the request with it, and add up the counts. */
+            cursor?: string | null;
+            /** @description False if `jobs` is a lower bound. All selected jobs are changed nevertheless. */
+            exact: boolean;
+            /**
+             * Format: int64
+             * @description How many jobs were changed, or would be changed if this were not a dry run.
+             */
+            jobs: number;
+            /**
+             * Format: int64
+             * @description For a retry, how many of the jobs an operator had set aside with `skip`.
+             */
+            set_aside?: number | null;
+        };
         Checkpoint: {
             id: string;
             /** Format: int32 */
@@ -1409,6 +1511,20 @@ export interface components {
             topic?: string | null;
             worker?: string | null;
         };
+        /** @description A job's status after a request to cancel or retry it. */
+        JobChange: components["schemas"]["JobStatus"] & {
+            /** @description False if the job's state does not allow the change. */
+            applied: boolean;
+        };
+        /** @description A page of a subscriber's jobs that are in one state. */
+        JobPage: {
+            /** @description Present if there may be further jobs, even if this page is empty. Repeat the request with it to get the next page. */
+            cursor?: string | null;
+            /** @description Dead, succeeded and skipped jobs are listed newest first, and the others oldest first. */
+            jobs: components["schemas"]["ListedJob"][];
+            /** @description Why jobs may be missing. */
+            warnings: string[];
+        };
         JobStatus: {
             /**
              * Format: int32
@@ -1495,6 +1611,18 @@ export interface components {
             partitions: components["schemas"]["PartitionLag"][];
             /** @description Brokers that did not answer. */
             warnings: string[];
+        };
+        /**
+         * @description A job's status with its task, key and arguments. These three are for display: each has at most 256 bytes, and bytes that are
+         *     not UTF-8 are replaced.
+         */
+        ListedJob: components["schemas"]["JobStatus"] & {
+            /** @description The value of the message. It needs the `consume` grant. */
+            arguments?: string | null;
+            /** @description It needs the `consume` grant. */
+            key?: string | null;
+            /** @description The name of the task, which is the topic of the message. */
+            task: string;
         };
         /** @description A subscriber's status without `checkpoints`, `keys` and `blocked_partitions`. */
         ListedSubscriber: components["schemas"]["Subscription"] & {
@@ -2417,6 +2545,7 @@ export type BrokerUsage = components['schemas']['BrokerUsage'];
 export type Call = components['schemas']['Call'];
 export type CancelledJobs = components['schemas']['CancelledJobs'];
 export type Change = components['schemas']['Change'];
+export type ChangedJobs = components['schemas']['ChangedJobs'];
 export type Checkpoint = components['schemas']['Checkpoint'];
 export type ClusterStatus = components['schemas']['ClusterStatus'];
 export type Commit = components['schemas']['Commit'];
@@ -2440,12 +2569,15 @@ export type Interrupt = components['schemas']['Interrupt'];
 export type Interrupted = components['schemas']['Interrupted'];
 export type InvalidSetting = components['schemas']['InvalidSetting'];
 export type Job = components['schemas']['Job'];
+export type JobChange = components['schemas']['JobChange'];
+export type JobPage = components['schemas']['JobPage'];
 export type JobStatus = components['schemas']['JobStatus'];
 export type JobStatuses = components['schemas']['JobStatuses'];
 export type Jobs = components['schemas']['Jobs'];
 export type Kept = components['schemas']['Kept'];
 export type KeyStatus = components['schemas']['KeyStatus'];
 export type Lag = components['schemas']['Lag'];
+export type ListedJob = components['schemas']['ListedJob'];
 export type ListedSubscriber = components['schemas']['ListedSubscriber'];
 export type Locations = components['schemas']['Locations'];
 export type Message = components['schemas']['Message'];
@@ -3325,6 +3457,76 @@ export interface operations {
             };
         };
     };
+    cancel_job: {
+        parameters: {
+            query?: {
+                /** @description The default is `tasks`. */
+                subscriber?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                /** @example 0-1700000000000-12 */
+                job_id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobChange"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    retry_job: {
+        parameters: {
+            query?: {
+                /** @description The default is `tasks`. */
+                subscriber?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                /** @example 0-1700000000000-12 */
+                job_id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobChange"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     lag: {
         parameters: {
             query?: {
@@ -3884,6 +4086,46 @@ export interface operations {
             };
         };
     };
+    cancel_jobs: {
+        parameters: {
+            query?: {
+                /** @description Count the jobs, and change nothing. */
+                dry_run?: boolean;
+                /** @description The `cursor` of the previous response. Repeat the request until a response has none. */
+                cursor?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Selector"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ChangedJobs"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     commit: {
         parameters: {
             query?: never;
@@ -4103,6 +4345,50 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Interrupted"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_jobs_by_state: {
+        parameters: {
+            query: {
+                /**
+                 * @description `scheduled`, `queued`, `running`, `retrying`, `succeeded`, `dead` or `skipped`. The last three are listed newest first.
+                 * @example dead
+                 */
+                state: string;
+                /** @description List only the jobs of this task. `topic` is an alias. */
+                task?: string;
+                /** @description The same for a key. It needs the `consume` grant. */
+                key?: string;
+                limit?: number;
+                /** @description The `cursor` of the previous page. A page that has one may be empty. */
+                cursor?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobPage"];
                 };
             };
             /** @description An error */
@@ -4413,6 +4699,46 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ResumedMessage"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    retry_jobs: {
+        parameters: {
+            query?: {
+                /** @description Count the jobs, and change nothing. */
+                dry_run?: boolean;
+                /** @description The `cursor` of the previous response. Repeat the request until a response has none. */
+                cursor?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Selector"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ChangedJobs"];
                 };
             };
             /** @description An error */
