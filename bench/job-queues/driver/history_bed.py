@@ -1,4 +1,4 @@
-"""The broker, the producer and the worker of one case of `history`."""
+"""The broker, the producer and the worker of one case of `history`. `changes` uses the broker too."""
 
 import contextlib
 import os
@@ -39,8 +39,8 @@ class Broker:
         self.url = servers.broker(store, ["broker", "--postgres", self._database] if self._database else ["standalone"])
         self.process = processes.started[-1]
 
-    def command(self, *arguments: str) -> None:
-        self.processes.run("command", [os.environ["HQUEUE_BIN"], *arguments, "--connect", self.url])
+    def command(self, *arguments: str) -> str:
+        return self.processes.run("command", [os.environ["HQUEUE_BIN"], *arguments, "--connect", self.url])
 
     def restart(self) -> None:
         """Stops the broker gracefully, and returns when the next one serves the queue."""
