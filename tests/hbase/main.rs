@@ -19,6 +19,7 @@ mod half_alive;
 mod handover;
 mod history_table;
 mod http;
+mod job_changes;
 mod late_deletes;
 mod managed;
 mod monitoring;

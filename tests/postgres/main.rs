@@ -16,6 +16,7 @@ mod history;
 mod history_table;
 mod holdups;
 mod identity;
+mod job_changes;
 mod listings;
 mod manual;
 mod migrate;

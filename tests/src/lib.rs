@@ -29,6 +29,7 @@ pub mod hbase;
 mod healthy;
 pub mod holdups;
 pub mod http;
+pub mod job_changes;
 pub mod letters;
 pub mod load;
 pub mod marks;
