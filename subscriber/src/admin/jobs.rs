@@ -55,6 +55,13 @@ impl Admin {
         ended.as_ref().map(EndedWaits::read).ok_or_else(|| too_old("resume a single message"))
     }
 
+    /// Returns whether the job is cancelled now.
+    pub(crate) async fn cancel_job(&self, queue: &str, job_id: &str, subscriber: &str) -> Result<bool, Error> {
+        let args = rpc::CancelJobArgs { queue_name: queue.into(), job_id: job_id.to_owned(), subscriber: subscriber.into() };
+        let change = self.call_if_supported::<rpc::CancelJob>(&args).await?.ok_or_else(|| too_old("cancel a job by its id"))?;
+        Ok(change.applied == Some(true))
+    }
+
     async fn call_interrupt(
         &self,
         queue_name: Vec<u8>,

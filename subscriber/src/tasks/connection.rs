@@ -91,6 +91,13 @@ impl Connection {
         Retry::new(self.retry_for).run(ask).await.map(JobStatus::from)
     }
 
+    pub(super) async fn cancel_job(&self, job_id: &str) -> Result<bool, Error> {
+        let cancel = |attempt: Attempt| async move {
+            attempt.call(self.admin(attempt).await?.cancel_job(&self.spec.name, job_id, SUBSCRIBER)).await
+        };
+        Retry::new(self.retry_for).run(cancel).await
+    }
+
     /// Looks the job up first, because a repeated cancel finds nothing if the try whose reply was lost has succeeded.
     pub(super) async fn cancel(&self, name: &str, key: &str) -> Result<bool, Error> {
         let key = Some(key.as_bytes());

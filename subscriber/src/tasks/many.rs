@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 
 use super::put::JobPut;
 use super::{NewJob, Tasks};
-use crate::Error;
+use crate::{Error, Published};
 
 /// A chunk of this size makes the cost of its sync negligible.
 const CHUNK_JOBS: usize = 1000;
@@ -53,15 +53,30 @@ impl Tasks {
         jobs: impl IntoIterator<Item = NewJob, IntoIter: Send + 'a>,
     ) -> BoxFuture<'a, Result<usize, EnqueueManyError>> {
         // Without the box, the compiler cannot prove the caller's future `Send` if the iterator has a closure that takes a reference.
-        Box::pin(self.enqueue_chunks(jobs.into_iter(), true))
+        Box::pin(self.enqueue_chunks(jobs.into_iter(), true, drop))
     }
 
     /// Like [`enqueue_many`](Self::enqueue_many), but named jobs share their calls too.
     pub async fn enqueue_all(&self, jobs: Vec<NewJob>) -> Result<usize, EnqueueManyError> {
-        Box::pin(self.enqueue_chunks(jobs.into_iter(), false)).await
+        Box::pin(self.enqueue_chunks(jobs.into_iter(), false, drop)).await
     }
 
-    async fn enqueue_chunks(&self, jobs: impl Iterator<Item = NewJob>, is_lazy: bool) -> Result<usize, EnqueueManyError> {
+    /// Like [`enqueue_all`](Self::enqueue_all), but returns the [id](Published::job_id) of each job, in the order of `jobs`.
+    ///
+    /// A duplicate has the id of the original job. After a failure, the ids of the jobs that were stored are not returned.
+    pub async fn enqueue_many_with_ids(&self, jobs: Vec<NewJob>) -> Result<Vec<String>, EnqueueManyError> {
+        let mut ids = Vec::with_capacity(jobs.len());
+        Box::pin(self.enqueue_chunks(jobs.into_iter(), false, |published| ids.push(published.job_id()))).await?;
+        Ok(ids)
+    }
+
+    /// Calls `on_stored` for each job that is stored, in order.
+    async fn enqueue_chunks(
+        &self,
+        jobs: impl Iterator<Item = NewJob>,
+        is_lazy: bool,
+        mut on_stored: impl FnMut(Published),
+    ) -> Result<usize, EnqueueManyError> {
         let mut chunk = Chunk::default();
         let mut failed = Vec::new();
         let mut taken = 0;
@@ -71,7 +86,7 @@ impl Tasks {
             let put = JobPut::of(&job);
             let has_name = job.options.name.is_some() || chunk.jobs.last().is_some_and(|last| last.options.name.is_some());
             if (is_lazy && has_name) || !put.as_ref().is_ok_and(|put| chunk.accepts(put)) {
-                failed = chunk.flush(self, index).await;
+                failed = chunk.flush(self, index, &mut on_stored).await;
             }
             match put {
                 Ok(put) if failed.is_empty() => chunk.push(put),
@@ -82,7 +97,7 @@ impl Tasks {
                 }
             }
         }
-        failed = chunk.flush(self, taken).await;
+        failed = chunk.flush(self, taken, &mut on_stored).await;
         if failed.is_empty() { Ok(taken) } else { Err(EnqueueManyError { taken, failed }) }
     }
 }
@@ -105,11 +120,16 @@ impl Chunk {
     }
 
     /// `end` is the index after that of its last job.
-    async fn flush(&mut self, tasks: &Tasks, end: usize) -> Vec<FailedJob> {
+    async fn flush(&mut self, tasks: &Tasks, end: usize, mut on_stored: impl FnMut(Published)) -> Vec<FailedJob> {
         let puts = std::mem::take(self).jobs;
         let outcomes = tasks.store(&puts).await;
-        let jobs = (end - puts.len()..).zip(puts).zip(outcomes);
-        jobs.filter_map(|((index, put), outcome)| outcome.err().map(|error| FailedJob { index, job: put.into_job(), error }))
-            .collect()
+        let mut failed = Vec::new();
+        for ((index, put), outcome) in (end - puts.len()..).zip(puts).zip(outcomes) {
+            match outcome {
+                Ok(published) => on_stored(published),
+                Err(error) => failed.push(FailedJob { index, job: put.into_job(), error }),
+            }
+        }
+        failed
     }
 }

@@ -1,9 +1,10 @@
 //! Stands in for the broker in an application's unit tests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hqueue_protocol::JobId;
 use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::stored::is_tracing_header;
 use parking_lot::Mutex;
@@ -28,6 +29,8 @@ struct Calls {
     idempotent: BTreeMap<(String, String, bool), (Content, Published)>,
     /// The state of each job id.
     states: BTreeMap<String, JobState>,
+    /// The ids that belong to schedules, which can be cancelled only by name.
+    schedules: BTreeSet<String>,
 }
 
 /// What a repeat of an idempotency key must not change.
@@ -70,6 +73,7 @@ impl Calls {
             ..Published::default()
         };
         self.states.insert(receipt.job_id(), if is_delayed { JobState::Scheduled } else { JobState::Queued });
+        self.schedules.extend(options.is_schedule().then(|| receipt.job_id()));
         self.pending.extend(name.map(|name| (name, receipt.clone())));
         self.idempotent.extend(once.map(|once| (once, (Content::of(put), receipt.clone()))));
         Ok(receipt)
@@ -113,7 +117,7 @@ impl Recording {
         self.0.lock().jobs.clone()
     }
 
-    /// Every cancel in order.
+    /// Every cancel by name, in order. A cancel by id shows in the job's [status](super::Tasks::status).
     #[must_use]
     pub fn cancels(&self) -> Vec<RecordedCancel> {
         self.0.lock().cancels.clone()
@@ -136,6 +140,29 @@ impl Recording {
             _ => None,
         };
         JobStatus { job_id: job_id.to_owned(), state, reason, ..JobStatus::default() }
+    }
+
+    pub(super) fn has_job(&self, job_id: &str) -> bool {
+        self.0.lock().states.contains_key(job_id)
+    }
+
+    pub(super) fn cancel_job(&self, job_id: &str) -> Result<bool, Error> {
+        let mut calls = self.0.lock();
+        match calls.states.get(job_id) {
+            None => match job_id.parse::<JobId>() {
+                Ok(_) => Ok(false),
+                Err(error) => Err(Error::Refused { code: ErrorCode::Invalid, message: error.to_string() }),
+            },
+            Some(JobState::Scheduled) if calls.schedules.contains(job_id) => {
+                let message = format!("job {job_id} is the next run of a schedule: cancel the schedule by its name");
+                Err(Error::Refused { code: ErrorCode::WrongState, message })
+            }
+            Some(_) => {
+                calls.states.insert(job_id.to_owned(), JobState::Skipped);
+                calls.pending.retain(|_, receipt| receipt.job_id() != job_id);
+                Ok(true)
+            }
+        }
     }
 
     pub(super) fn cancel(&self, name: &str, key: Option<&str>) -> bool {

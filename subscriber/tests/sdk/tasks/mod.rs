@@ -6,6 +6,7 @@ mod enqueue;
 mod fairness;
 mod grants;
 mod hung;
+mod job_ids;
 mod recording;
 mod schedules;
 mod slots;
