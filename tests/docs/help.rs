@@ -111,6 +111,7 @@ fn prepare(session: &mut Session, name: &str) {
         "apply" => script.push_str("hqueue definitions > queues.toml\n"),
         "import" => script.push_str("hqueue put q1 --topic t v; hqueue scan q1 --format json > messages.jsonl\n"),
         "subscribe" => script.push_str("hqueue put q1 --topic greeting 'hello world'\n"),
+        "cancel" | "retry" => script.push_str("hqueue add_subscriber q1 tasks --ordering key\n"),
         "resume" => script.push_str("hqueue pause q1 mailer\n"),
         _ => {}
     }

@@ -26,7 +26,9 @@ use crate::{progress, values};
 
 const PAGE: u16 = 2000;
 
-/// List or cancel delayed jobs, delayed messages and schedules.
+/// List or cancel delayed messages and schedules.
+///
+/// For jobs, use `jobs --state scheduled` and `cancel`.
 ///
 /// `list` prints HANDLE, DUE TIME, PARTITION, MESSAGES, BYTES and TOPIC of each pending put, earliest first. A named put also has its
 /// NAME, KEY and SCHEDULE. `cancel` fails for a put that was already released or cancelled. To delay a message, use `put --delay` or
@@ -270,7 +272,7 @@ fn handle(text: &str) -> Result<String, String> {
         Ok(JobId::Delayed { handle, .. }) => {
             Err(format!("the messages of a put are cancelled together: give its handle, {handle}"))
         }
-        Ok(_) => Err("this job is not delayed: to stop it, use `skip --id JOB_ID --interrupt`".to_owned()),
+        Ok(_) => Err("this job is not delayed: to stop it, use `cancel QUEUE JOB_ID`".to_owned()),
         Err(_) => text.parse::<Handle>().map(|handle| handle.to_string()).map_err(|error| error.to_string()),
     }
 }

@@ -43,11 +43,11 @@ impl Job {
         if self.connection.is_json() {
             return print_json(&hqueue_json::JobStatus::from(status));
         }
-        Ok(write_text(&mut stdout(), status.into())?)
+        Ok(write_status(&mut stdout(), status.into())?)
     }
 }
 
-fn write_text(out: &mut impl Write, status: JobStatus) -> io::Result<()> {
+pub(super) fn write_status(out: &mut impl Write, status: JobStatus) -> io::Result<()> {
     writeln!(out, "{}", status.state)?;
     let details = [
         ("reason", status.reason),

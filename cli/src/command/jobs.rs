@@ -4,37 +4,47 @@ use std::io;
 use std::time::Duration;
 
 use clap::Args;
-use hqueue::Admin;
+use hqueue::{Admin, JobState};
 use hqueue_json::JobSelector;
 use hqueue_protocol::duration;
 use hqueue_protocol::generated::{TJob, TJobs};
-use hqueue_protocol::rpc::{ListJobs, ListJobsArgs, ListTopicJobs, ListTopicJobsArgs, SelectJobs, SelectJobsArgs};
-use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, sanitized};
+use hqueue_protocol::rpc::{
+    ListJobs, ListJobsArgs, ListJobsByStateArgs, ListTopicJobs, ListTopicJobsArgs, SelectJobs, SelectJobsArgs,
+};
 
+use super::jobs_by_state::{self, State};
 use super::selector::{SelectorFlags, counted, unsupported};
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output::cells::{arguments, bytes, or_dash, text};
 use crate::output::{Table, print_json};
 use crate::stderr::{say, warn};
 use crate::values;
 
-/// Leaves room for the error on a wide terminal. The JSON has more.
-const ARGUMENT_CHARS: usize = 48;
-
-/// List the running jobs with their workers, and the jobs that wait for a retry.
+/// List the jobs in one state, or those that are running or wait for a retry.
 ///
-/// Running messages come first, the oldest at the top, with their worker and age. They are followed by the messages that have failed or
-/// were deferred, in the order in which they are due. MESSAGES counts the call, or the message and those ordered after it. A
-/// paused or unknown task shows its oldest job in each partition.
+/// With --state, it prints one page of the jobs in that state, with the ids that `job`, `cancel` and `retry` take. Dead, succeeded and
+/// skipped jobs are listed newest first, and the others oldest first. In JSON, a page can be empty although it has a cursor.
 ///
-/// With --topic or --key, it also lists queued messages, which have not been tried yet, and counts all unfinished ones that match.
+/// Without --state, running messages come first, the oldest at the top, with their worker and age. They are followed by the messages that
+/// have failed or were deferred, in the order in which they are due. MESSAGES counts the call, or the message and those ordered after
+/// it. A paused or unknown task shows its oldest job in each partition. With --topic or --key, it also lists queued messages, which have
+/// not been tried yet, and counts all unfinished ones that match.
 #[derive(Args, Debug)]
 pub(crate) struct Jobs {
     #[arg(value_parser = values::queue)]
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// List at most this many running messages, and as many waiting and queued ones, up to 1000.
+    /// List the jobs that are in this state.
+    #[arg(long, value_name = "STATE", value_enum)]
+    state: Option<State>,
+    /// With --state, continue at the cursor that the previous page printed.
+    #[arg(long, value_name = "CURSOR", requires = "state")]
+    cursor: Option<String>,
+    /// List at most this many jobs, up to 1000.
+    ///
+    /// Without --state, the limit applies separately to running, waiting and queued messages.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = values::number::<i32>(1, 1000, ""))]
     limit: i32,
     #[command(flatten)]
@@ -48,6 +58,9 @@ impl Jobs {
         let admin = self.connection.open().await?.admin();
         let selector = self.selector.read();
         let limit = self.limit;
+        if let Some(state) = self.state {
+            return self.list_by_state(&admin, state).await;
+        }
         let jobs = self.fetch(&admin, &selector).await?;
         if self.connection.is_json() {
             return print_json(&hqueue_json::Jobs::from(jobs));
@@ -94,6 +107,22 @@ impl Jobs {
         Ok(())
     }
 
+    async fn list_by_state(self, admin: &Admin, state: State) -> Result<(), Failure> {
+        let args = ListJobsByStateArgs {
+            queue_name: self.queue.into(),
+            subscriber: self.subscriber.into(),
+            state: JobState::from(state).to_string(),
+            selector: (&self.selector.read()).into(),
+            cursor: self.cursor.unwrap_or_default(),
+            limit: self.limit,
+        };
+        if self.connection.is_json() {
+            jobs_by_state::print_page(admin, &args).await
+        } else {
+            jobs_by_state::print_table(admin, args).await
+        }
+    }
+
     async fn fetch(&self, admin: &Admin, selector: &JobSelector) -> Result<TJobs, Failure> {
         let queue_name = self.queue.clone().into();
         let subscriber = self.subscriber.clone().into();
@@ -113,29 +142,19 @@ impl Jobs {
 }
 
 fn row(job: TJob) -> Vec<String> {
-    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-    let bytes = |bytes: Option<Vec<u8>>| or_dash(bytes.map(|bytes| escaped(&bytes).into_owned()));
-    let text = |text: String| sanitized(&text, MAX_ERROR_BYTES);
     let id = job.id.unwrap_or_default();
     vec![
-        job.reason.map_or_else(|| "running".to_owned(), text),
+        job.reason.as_deref().map_or_else(|| "running".to_owned(), text),
         job.partition.unwrap_or_default().to_string(),
         format!("{}:{}", id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default()),
         bytes(job.topic),
         bytes(job.key),
         job.messages.unwrap_or_default().to_string(),
         job.attempt.unwrap_or_default().to_string(),
-        or_dash(job.worker.map(text)),
+        or_dash(job.worker.as_deref().map(text)),
         or_dash(job.running_ms.map(|ms| duration::format(Duration::from_secs(ms.unsigned_abs() / 1000)))),
         or_dash(job.due_ms.map(hqueue_json::rfc3339)),
-        shortened(bytes(job.arguments)),
-        job.error.map(text).unwrap_or_default(),
+        arguments(job.arguments),
+        job.error.as_deref().map(text).unwrap_or_default(),
     ]
-}
-
-fn shortened(mut text: String) -> String {
-    if let Some((end, _)) = text.char_indices().nth(ARGUMENT_CHARS) {
-        text.replace_range(end.., "...");
-    }
-    text
 }

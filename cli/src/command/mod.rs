@@ -8,6 +8,7 @@ mod auth;
 mod backup;
 mod balancer;
 mod broker;
+mod cancel;
 mod check;
 mod completions;
 mod create;
@@ -27,7 +28,9 @@ mod filter;
 mod forward;
 mod import;
 mod job;
+mod job_change;
 mod jobs;
+mod jobs_by_state;
 mod list;
 mod list_subscribers;
 mod locations;
@@ -43,6 +46,7 @@ mod postgres_url;
 mod put;
 mod resend;
 mod resume;
+mod retry;
 mod scan;
 mod security_flags;
 mod seek;
@@ -67,7 +71,7 @@ use crate::failure::Failure;
 /// HQueue: a persistent message queue that pushes background jobs, webhooks and messages.
 ///
 /// Start a broker with `hqueue standalone`. You write tasks and run workers with an SDK. Their subscriber is named `tasks`, as in
-/// `hqueue dlq list QUEUE tasks`.
+/// `hqueue jobs QUEUE tasks --state dead`.
 ///
 /// Data goes to standard output, everything else to standard error. Exit codes: 0 success; 1 rejected by a broker, or failed; 2
 /// usage error, such as an unknown flag, an invalid name or value, or a missing --yes.
@@ -138,6 +142,8 @@ pub(crate) enum Command {
     Explain(explain::Explain),
     Job(job::Job),
     Jobs(jobs::Jobs),
+    Cancel(cancel::Cancel),
+    Retry(retry::Retry),
     Attempts(Box<attempts::Attempts>),
     Resend(resend::Resend),
     Locations(locations::Locations),
@@ -207,6 +213,8 @@ impl Command {
             Self::Seek(command) => command.run().await,
             Self::Job(command) => command.run().await,
             Self::Jobs(command) => command.run().await,
+            Self::Cancel(command) => command.run().await,
+            Self::Retry(command) => command.run().await,
             Self::Attempts(command) => command.run().await,
             Self::Resend(command) => command.run().await,
             Self::Skip(command) => command.run().await,

@@ -14,7 +14,9 @@ use crate::failure::Failure;
 use crate::stderr::say;
 use crate::values;
 
-/// Retry now: end the waits of a job, a task, a key or a whole subscriber.
+/// End the waits of a whole subscriber, a topic, a key or a message.
+///
+/// For jobs, use `retry`, which also takes dead and scheduled ones.
 ///
 /// For a whole subscriber, it also ends a pause, and retries a blocking message from attempt 0. Partitions that are offline follow when
 /// they return.

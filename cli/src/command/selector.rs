@@ -1,4 +1,4 @@
-//! The flags by which `jobs`, `skip`, `resume`, `delayed` and `dlq` select jobs.
+//! The flags by which `jobs`, `cancel`, `retry`, `skip`, `resume`, `delayed` and `dlq` select jobs.
 
 use std::ffi::OsString;
 
@@ -47,7 +47,7 @@ pub(super) fn as_flags(selector: &JobSelector) -> String {
     given.collect::<Vec<_>>().join(" ")
 }
 
-fn flag(name: &str, value: &[u8]) -> String {
+pub(super) fn flag(name: &str, value: &[u8]) -> String {
     let separator = if value.starts_with(b"-") { '=' } else { ' ' };
     let text = value.escape_ascii();
     if !value.is_empty() && value.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/@".contains(byte)) {

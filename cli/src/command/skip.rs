@@ -19,7 +19,9 @@ use crate::stderr::{note, say};
 use crate::stdout::stdout;
 use crate::values;
 
-/// Make dead letters of a job, a blocking message, or the backlog of a task or key.
+/// Make dead letters of a blocking message, or of the backlog of a topic or key.
+///
+/// To stop jobs without keeping dead letters of them, use `cancel`.
 ///
 /// With --partition, it takes the oldest message that has failed, is waiting for a retry or is of an unknown task, and fails if there is
 /// none. No other message is affected. `dlq redrive` delivers the dead letters again.

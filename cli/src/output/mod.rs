@@ -1,5 +1,6 @@
 //! What is printed on standard output.
 
+pub(crate) mod cells;
 mod explanation;
 mod message;
 mod problems;

@@ -162,11 +162,11 @@ impl<'a> Place<'a> {
         }
         if self.quote.is_none() && self.begun.starts_with('-') {
             let flags = command.get_arguments().filter(|flag| !flag.is_hide_set());
-            return flags.filter_map(|flag| Some(format!("--{}", flag.get_long()?))).collect();
+            return flags.flat_map(spellings).map(|long| format!("--{long}")).collect();
         }
         let takes_value = |word: &str| {
             let flag = word.strip_prefix("--")?;
-            command.get_opts().find(|known| known.get_long() == Some(flag))
+            command.get_opts().find(|known| spellings(known).contains(&flag))
         };
         let mut places = Vec::new();
         let mut flag: Option<&clap::Arg> = None;
@@ -199,6 +199,11 @@ impl<'a> Place<'a> {
             (None, false) => name.to_owned(),
         }
     }
+}
+
+/// The names of a flag without their dashes, such as `topic` and `task`.
+fn spellings(flag: &clap::Arg) -> Vec<&str> {
+    flag.get_long_and_visible_aliases().unwrap_or_default()
 }
 
 fn commands() -> Vec<String> {

@@ -7,20 +7,14 @@ type Suggestion = (&'static str, &'static str);
 
 const BY_WORD: &[(&[&str], &[Suggestion])] = &[
     (
-        &["retry", "requeue", "redrive"],
+        &["requeue", "redrive"],
         &[
-            ("run dead letters again", "dlq redrive QUEUE SUBSCRIBER"),
-            ("retry a job without waiting", "resume QUEUE SUBSCRIBER --id JOB_ID"),
+            ("retry a job", "retry QUEUE JOB_ID"),
+            ("retry the dead jobs of a task", "retry QUEUE --task TASK"),
             ("repeat a job that has succeeded", "resend QUEUE SUBSCRIBER JOB_ID"),
         ],
     ),
-    (
-        &["cancel", "revoke"],
-        &[
-            ("cancel a delayed job", "delayed cancel QUEUE JOB_ID"),
-            ("make a dead letter of a queued or running job", "skip QUEUE SUBSCRIBER --id JOB_ID --interrupt"),
-        ],
-    ),
+    (&["revoke"], &[("cancel a job", "cancel QUEUE JOB_ID")]),
     (&["enqueue"], &[("enqueue a job", "put QUEUE --task TASK JSON")]),
     (&["task", "tasks", "worker", "workers"], &[("list the tasks and workers of a queue", "status QUEUE")]),
     (&["schedule", "schedules", "cron"], &[("list the schedules of a queue", "delayed list QUEUE --schedules")]),

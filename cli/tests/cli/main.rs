@@ -3,6 +3,7 @@
 
 mod administration;
 mod input;
+mod job_commands;
 mod long_runs;
 mod misreads;
 mod puts_and_scans;

@@ -173,18 +173,19 @@ fn the_help_says_what_exit_codes_mean() {
 #[test]
 fn the_help_begins_with_starting_a_broker_and_with_jobs() {
     let help = run(&mut hqueue(&["--help"]), b"").out;
-    let places = ["standalone", "job", "dlq", "create"].map(|name| help.find(&format!("\n  {name} ")).unwrap());
+    let places =
+        ["standalone", "job", "cancel", "retry", "create", "dlq"].map(|name| help.find(&format!("\n  {name} ")).unwrap());
     assert!(places.is_sorted(), "{help}");
 }
 
 #[test]
 fn the_words_of_other_job_queues_lead_to_the_right_commands() {
-    for (word, right, wrong) in [("retry", "dlq redrive", "create"), ("cancel", "delayed cancel", "scan")] {
+    for (word, right, wrong) in [("requeue", "retry QUEUE JOB_ID", "resume"), ("revoke", "cancel QUEUE JOB_ID", "move")] {
         for (words, code) in [(&[word, "jobs"][..], 2), (&["shell", "-e", word], 1)] {
             let done = run(&mut hqueue(words), b"");
             assert!(done.code == code && done.err.contains(right) && !done.err.contains(wrong), "{done:?}");
         }
     }
     assert!(run(&mut hqueue(&["craete"]), b"").err.contains("'create'"));
-    assert!(!run(&mut hqueue(&["auth", "cancel"]), b"").err.contains("delayed cancel"));
+    assert!(!run(&mut hqueue(&["auth", "revoke"]), b"").err.contains("cancel QUEUE"));
 }

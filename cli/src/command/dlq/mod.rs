@@ -32,6 +32,8 @@ type Origin = (i16, MessageId);
 
 /// List, redrive or delete a subscriber's dead letters.
 ///
+/// For jobs, use `jobs --state dead` and `retry`, which does not need a running worker.
+///
 /// `list` prints PARTITION, ID, ATTEMPTS, LAST ERROR, TOPIC and VALUE, oldest first. `redrive` delivers each dead letter to its
 /// subscriber once more and removes those that it accepts. `drop` deletes them permanently. Without ids or a filter,
 /// both act on all.

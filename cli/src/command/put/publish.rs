@@ -35,7 +35,7 @@ pub(super) struct PublishFlags {
     idempotency_key: Option<String>,
     /// Deliver the messages after this long, such as 30m, instead of at once.
     ///
-    /// The limit is a year. The command prints a handle for `delayed cancel` instead of ids.
+    /// The limit is a year. The command prints a handle instead of ids, which `cancel` and `delayed cancel` take.
     #[arg(long, value_name = "DURATION", value_parser = hqueue_protocol::duration::parse)]
     pub(super) delay: Option<Duration>,
     /// Deliver the messages at this time, such as 2027-01-31T09:00:00Z.

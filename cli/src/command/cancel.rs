@@ -1,0 +1,28 @@
+//! `hqueue cancel`
+
+use clap::Args;
+
+use super::job_change::{JobChange, Verb};
+use crate::failure::Failure;
+
+/// Cancel a job, or the unfinished jobs of a task or key.
+///
+/// A cancelled job is skipped with the reason `cancelled`, and does not become a dead letter.
+///
+/// With a job id, it cancels a scheduled, queued, running or retrying job, and prints its status. A running job is interrupted. The
+/// command is safe to repeat, and the exit code is 1 if the job cannot be cancelled, for example because it has succeeded. A scheduled job
+/// needs the produce grant, a due one consume, and a dead one that is being retried admin.
+///
+/// With --task or --key, it counts the matching jobs, asks for confirmation, and needs the admin grant. Running jobs may finish, but are
+/// not retried. Schedules, and jobs that are enqueued later, are not affected.
+#[derive(Args, Debug)]
+pub(crate) struct Cancel {
+    #[command(flatten)]
+    change: JobChange,
+}
+
+impl Cancel {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        self.change.run(Verb::Cancel).await
+    }
+}

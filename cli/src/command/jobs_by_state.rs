@@ -1,0 +1,116 @@
+//! `hqueue jobs --state`
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use clap::ValueEnum;
+use hqueue::{Admin, JobState, JobStatus};
+use hqueue_json::{JobPage, rfc3339};
+use hqueue_protocol::generated::{TJobPage, TListedJob};
+use hqueue_protocol::rpc::{ListJobsByState, ListJobsByStateArgs};
+
+use super::selector::flag;
+use crate::failure::Failure;
+use crate::output::cells::{arguments, bytes, or_dash, text};
+use crate::output::{Table, print_json};
+use crate::stderr::{say, warn};
+
+/// How long empty pages are passed over. It is about as long as a person waits for a command that prints nothing.
+const SEARCH_TIME: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum State {
+    /// Delayed, and not due yet.
+    Scheduled,
+    /// Waiting for its turn.
+    Queued,
+    /// Handed to a worker or an endpoint.
+    Running,
+    /// Failed, and waiting for another attempt.
+    Retrying,
+    /// Finished without an error.
+    Succeeded,
+    /// Rejected, set aside or out of attempts.
+    Dead,
+    /// Ended without a result, for example because it was cancelled or has expired.
+    Skipped,
+}
+
+impl From<State> for JobState {
+    fn from(state: State) -> Self {
+        match state {
+            State::Scheduled => Self::Scheduled,
+            State::Queued => Self::Queued,
+            State::Running => Self::Running,
+            State::Retrying => Self::Retrying,
+            State::Succeeded => Self::Succeeded,
+            State::Dead => Self::Dead,
+            State::Skipped => Self::Skipped,
+        }
+    }
+}
+
+pub(super) async fn print_page(admin: &Admin, args: &ListJobsByStateArgs) -> Result<(), Failure> {
+    print_json(&JobPage::from(fetch(admin, args).await?))
+}
+
+/// Prints the first page that has jobs, and says how to get the next one.
+pub(super) async fn print_table(admin: &Admin, mut args: ListJobsByStateArgs) -> Result<(), Failure> {
+    let further = if args.cursor.is_empty() { "" } else { " further" };
+    let began = Instant::now();
+    let mut warnings = Vec::new();
+    let (jobs, cursor) = loop {
+        let page = fetch(admin, &args).await?;
+        for warning in page.warnings.into_iter().flatten() {
+            if !warnings.contains(&warning) {
+                warn(&warning);
+                warnings.push(warning);
+            }
+        }
+        let jobs = page.jobs.unwrap_or_default();
+        match page.cursor {
+            Some(cursor) if jobs.is_empty() && began.elapsed() < SEARCH_TIME => args.cursor = cursor,
+            cursor => break (jobs, cursor),
+        }
+    };
+    let is_empty = jobs.is_empty();
+    if !is_empty {
+        let titles =
+            ["JOB_ID", "TASK", "KEY", "REASON", ">ATTEMPTS", "WORKER", "STARTED", "FINISHED", "DUE", "ARGUMENTS", "ERROR"];
+        let mut table = Table::new(&titles);
+        jobs.into_iter().for_each(|job| table.row(row(job)));
+        table.write(&mut io::stdout().lock())?;
+    }
+    let state = &args.state;
+    match (is_empty, cursor.map(|cursor| flag("cursor", cursor.as_bytes()))) {
+        (true, None) => say(format_args!("found no{further} {state} jobs")),
+        (true, Some(next)) => {
+            say(format_args!("found no{further} {state} jobs yet; to search on, repeat the command with {next}"))
+        }
+        (false, Some(next)) => say(format_args!("for the next page, repeat the command with {next}")),
+        (false, None) => {}
+    }
+    Ok(())
+}
+
+async fn fetch(admin: &Admin, args: &ListJobsByStateArgs) -> Result<TJobPage, Failure> {
+    let page = admin.call_if_supported::<ListJobsByState>(args).await?;
+    page.ok_or_else(|| Failure::failed("the broker cannot list jobs by state; upgrade it"))
+}
+
+fn row(job: TListedJob) -> Vec<String> {
+    let status = job.status.map(JobStatus::from).unwrap_or_default();
+    vec![
+        status.job_id,
+        bytes(job.task),
+        bytes(job.key),
+        or_dash(status.reason.as_deref().map(text)),
+        status.attempts.to_string(),
+        or_dash(status.worker.as_deref().map(text)),
+        or_dash(status.started_at_ms.map(rfc3339)),
+        or_dash(status.finished_at_ms.map(rfc3339)),
+        or_dash(status.due_at_ms.map(rfc3339)),
+        arguments(job.arguments),
+        status.error.as_deref().map(text).unwrap_or_default(),
+    ]
+}
