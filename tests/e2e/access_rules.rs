@@ -38,7 +38,7 @@ const RULES: &[(&str, &str)] = &[
         "monitor operator consumer mailer billing owner root",
         "queueStatus listSubscribers explainMessage previewSeek listAttempts listJobs listTopicJobs explainDelayed",
     ),
-    ("monitor operator consumer mailer billing owner root", "subscriberStatus selectJobs"),
+    ("monitor operator consumer mailer billing owner root", "subscriberStatus selectJobs listJobsByState"),
     ("consumer mailer billing owner root", "messageScannerOpenFiltered"),
     (
         "consumer mailer owner root",
@@ -61,6 +61,8 @@ const RULES: &[(&str, &str)] = &[
     ("owner root", "locateDeadLetters resendMessage skipKey unpauseSubscriber endWaits resumeKey changeSubscriber"),
     ("consumer mailer owner root", "moveSubscriber"),
     ("owner root", "pauseTopics unpauseTopics interruptMessage interruptKey resumeMessage skipJobs resumeJobs"),
+    ("producer consumer mailer owner root", "cancelJob"),
+    ("owner root", "retryJob cancelJobs retryJobs"),
     ("", "addDeadLetter redeliver findDeadLetters seekOwned offerLetters"),
 ];
 

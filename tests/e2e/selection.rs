@@ -81,7 +81,13 @@ fn a_skip_names_the_command_that_cancels_the_delayed_jobs() {
 fn an_empty_or_ambiguous_selection_is_refused() {
     let broker = start();
     let http = Http::new(&broker);
-    for route in ["subscribers/s/skip-jobs", "subscribers/s/resume-jobs", "cancel-delayed"] {
+    for route in [
+        "subscribers/s/skip-jobs",
+        "subscribers/s/resume-jobs",
+        "subscribers/s/cancel-jobs",
+        "subscribers/s/retry-jobs",
+        "cancel-delayed",
+    ] {
         http.send("POST", &format!("queues/q/{route}"), json!({})).problem(400, "a topic, a key or both");
         http.send("POST", &format!("queues/q/{route}"), json!({"topic": ""})).problem(400, "0 bytes");
     }
@@ -108,7 +114,7 @@ fn keys_need_a_grant_that_shows_them_and_changes_are_audited() {
     run("admin", "add_subscriber q s --ordering key").text();
     run("admin", "put q --task mail --key secret secret").text();
     run("admin", "put q --task mail --key secret --name secret --delay 1h v").text();
-    for command in ["jobs q s", "delayed list q"] {
+    for command in ["jobs q s", "jobs q s --state queued", "jobs q s --state scheduled", "delayed list q"] {
         let shown = run("viewer", &format!("{command} --task mail")).text().to_owned();
         assert!(shown.contains("mail") && !shown.contains("secret"), "{shown}");
         run("viewer", &format!("{command} --key secret")).refused(1, &["consume:q"]);
@@ -118,6 +124,8 @@ fn keys_need_a_grant_that_shows_them_and_changes_are_audited() {
         ("skip q s --key secret --yes", "skipKey", "key secret"),
         ("resume q s --task mail", "resumeJobs", "topic mail"),
         ("delayed cancel q --task mail --yes", "cancelDelayedJobs", "topic mail"),
+        ("retry q --subscriber s --task mail --yes", "retryJobs", "topic mail"),
+        ("cancel q --subscriber s --task mail --yes", "cancelJobs", "topic mail"),
     ] {
         run("admin", line).text();
         wait(method, PATIENCE, || broker.log().lines().any(|entry| entry.contains(method) && entry.contains(details)));

@@ -31,6 +31,7 @@ REQUESTS = 50 * SCALE
 DEADLINE_SECONDS = int(os.environ.get("HQUEUE_TEST_DEADLINE", "170")) * SCALE
 CHECKS = [not_a_server_error, content_type_conformance, response_schema_conformance]
 MESSAGE = {"topic": "t", "value": "v"}
+JOB_STATES = ["scheduled", "queued", "running", "retrying", "succeeded", "dead", "skipped"]
 # Random bodies seldom pass validation, so some requests are one of these with a single generated field.
 VALID_BODIES = {
     "create_queue": {"name": "", "partitions": 1, "ttl_seconds": 60},
@@ -47,6 +48,8 @@ VALID_BODIES = {
     "skip_key": {"key": "k"},
     "skip_jobs": {"topic": "t"},
     "resume_jobs": {"topic": "t"},
+    "cancel_jobs": {"topic": "t"},
+    "retry_jobs": {"topic": "t"},
     "cancel_delayed_jobs": {"topic": "t"},
     "interrupt": {"partition": 0, "id": ""},
     "resume_message": {"partition": 0, "id": ""},
@@ -82,7 +85,8 @@ def create_fixtures(api: str, queue: str) -> dict[str, object]:
     post(f"/{queue}/subscribers", {"name": "s"})
     stored = post(f"/{queue}/messages", {"messages": [MESSAGE]}).json()
     delayed = post(f"/{queue}/messages", {"messages": [MESSAGE], "delay": "1h"}).json()
-    return {"queue": queue, "subscriber": "s", "partition": 0, "id": stored["ids"][0], "handle": delayed["handle"]}
+    message = {"partition": 0, "id": stored["ids"][0], "job_id": stored["job_ids"][0]}
+    return {"queue": queue, "subscriber": "s", "handle": delayed["handle"]} | message
 
 
 def confine(case: schemathesis.Case, endpoint: str) -> None:
@@ -113,6 +117,10 @@ def exercise(operation: schemathesis.APIOperation, fixtures: dict[str, object], 
             case.body = named | dict(choices.sample(list(case.body.items()), min(1, len(case.body))))
         if case.path.endswith("/raw") and choices.random() < 0.5:
             case.query = {"topic": "t"}
+        if case.path.endswith(("{job_id}/cancel", "{job_id}/retry")) and choices.random() < 0.5:
+            case.query = {"subscriber": "s"}
+        if case.path.endswith("/job-list") and choices.random() < 0.5:
+            case.query = {"state": choices.choice(JOB_STATES)}
         if case.path_parameters and choices.random() < 0.8:
             case.path_parameters.update({name: fixtures[name] for name in case.path_parameters if name in fixtures})
         confine(case, endpoint)

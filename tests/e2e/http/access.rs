@@ -1,7 +1,7 @@
 //! Who can use the HTTP port.
 
 use hqueue_tests::Broker;
-use hqueue_tests::http::Http;
+use hqueue_tests::http::{Http, text};
 use hqueue_tests::security::{Security, reload};
 use serde_json::json;
 
@@ -105,4 +105,37 @@ fn a_token_has_its_grants_until_it_is_revoked() {
     security.auth("remove", &["other"]).text();
     reload(&broker);
     other.send("GET", "session", "").problem(401, "token");
+}
+
+#[test]
+fn the_grant_that_changes_a_job_depends_on_its_state() {
+    let security = Security::init();
+    let roles = [("viewer", "monitor:q"), ("writer", "produce:q"), ("worker", "consume:q:s"), ("neighbour", "consume:q:other")];
+    roles.iter().for_each(|(name, grant)| drop(security.add(name, &[grant])));
+    let broker = security.broker(&[]);
+    let login = |name| {
+        Http::with_tls(&broker, &security.path("ca.pem")).header(&format!("Authorization: Bearer {}", security.token(name)))
+    };
+    let admin = login("admin");
+    admin.post("queues", json!({"name": "q", "partitions": 1, "ttl_seconds": 7200}));
+    for name in ["s", "tasks"] {
+        admin.post("queues/q/subscribers", json!({"name": name}));
+    }
+    let put = |query: &str| text(&admin.post(&format!("queues/q/raw?topic=t{query}"), "v")["job_ids"][0]).to_owned();
+    let queued = put("");
+    let scheduled = put("&delay=1h");
+    let selector = r#"{"task": "t"}"#;
+    for (method, path, body, expected) in [
+        ("GET", "subscribers/s/job-list?state=queued", "", [200, 403, 200, 200]),
+        ("GET", "subscribers/s/job-list?state=queued&key=k", "", [403, 403, 200, 200]),
+        ("POST", "subscribers/s/cancel-jobs?dry_run=true", selector, [403; 4]),
+        ("POST", "subscribers/s/retry-jobs?dry_run=true", selector, [403; 4]),
+        ("POST", &format!("jobs/{queued}/retry?subscriber=s"), "", [403; 4]),
+        ("POST", &format!("jobs/{queued}/cancel?subscriber=s"), "", [403, 403, 200, 403]),
+        ("POST", &format!("jobs/{scheduled}/cancel"), "", [403, 200, 403, 403]),
+    ] {
+        let path = format!("queues/q/{path}");
+        assert_eq!(roles.map(|(name, _)| login(name).send(method, &path, body).status), expected, "{path}");
+        admin.send(method, &path, body).ok();
+    }
 }
