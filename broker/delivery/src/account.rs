@@ -40,7 +40,12 @@ impl EndingQueue {
         discarded.sort_unstable();
         for alike in discarded.chunk_by(|a, b| a.0 == b.0) {
             let Some(&(how, _)) = alike.first() else { continue };
-            let (ids, messages) = joined(alike.iter().map(|(_, span)| *span));
+            let spans = alike.iter().map(|(_, span)| *span);
+            let (ids, messages) = match how {
+                // After a replay, the caller names each of these ids to remove its letter.
+                How::Cancelled(_) => consecutive(spans.map(|span| (span.first, span.end()))),
+                _ => joined(spans),
+            };
             self.add(how, ids, messages);
         }
     }

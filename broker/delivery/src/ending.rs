@@ -17,8 +17,8 @@ pub type IdRanges = SmallVec<[RangeInclusive<MessageId>; 1]>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
     pub how: How,
-    /// For a call, these are exactly its messages. Other ranges never cover a stored message that has ended before, but may cover ids
-    /// that do not exist or that the filter excludes. Messages whose ids are unknown are left out.
+    /// For a call or a cancellation, these are exactly its messages. Other ranges never cover a stored message that has ended before,
+    /// but may cover ids that do not exist or that the filter excludes. Messages whose ids are unknown are left out.
     pub ids: IdRanges,
     pub messages: u64,
 }

@@ -22,6 +22,8 @@ pub struct PendingLetter {
     pub topic: TopicId,
     /// A hash of its key, or 0 if it has none.
     pub key: u32,
+    /// How often it has been [postponed](PendingLetters::postpone).
+    pub waits: u32,
 }
 
 #[derive(Debug, Default)]
@@ -39,7 +41,7 @@ impl PendingLetter {
         let mark = RetryMark::read(&header)?;
         let key = header(KEY_HEADER).filter(|key| !key.is_empty() && !is_invented(key));
         let key = key.map_or(0, |key| (key_hash(key) >> u32::BITS) as u32);
-        Some(Self { id, mark, topic: TopicId::of(header(TOPIC).unwrap_or_default()), key })
+        Some(Self { id, mark, topic: TopicId::of(header(TOPIC).unwrap_or_default()), key, waits: 0 })
     }
 }
 
@@ -59,6 +61,15 @@ impl PendingLetters {
     /// The letters of the messages from this id on, in the order of those ids.
     pub fn iter_from(&self, id: MessageId) -> impl Iterator<Item = (Origin, PendingLetter)> {
         self.letters.iter_from((PackedId::new(id), 0)).map(|((id, partition), letter)| ((partition, id.get()), letter))
+    }
+
+    /// Moves the due time of a letter in memory alone, so a restart offers it sooner.
+    pub fn postpone(&mut self, origin @ (partition, id): Origin, due_ms: i64) {
+        if let Some(mut letter) = self.get(origin) {
+            letter.mark.due_ms = due_ms;
+            letter.waits = letter.waits.wrapping_add(1);
+            self.letters.insert((PackedId::new(id), partition), letter);
+        }
     }
 
     /// Counts them by partition and task.

@@ -63,9 +63,22 @@ pub(super) async fn remove_accepted(queue: &Queue, accepted: &RemoveAccepted) ->
     if keys.is_empty() { Ok(()) } else { remove(queue, &keys, Removal::Accepted).await.map(drop) }
 }
 
-/// Removes letters durably, by appending a tombstone for each, and returns their keys. A drop leaves pending letters alone, and a
-/// cancellation the others.
+/// Removes letters durably, by appending a tombstone for each, and returns their keys. A drop leaves pending letters alone.
 pub(super) async fn remove(queue: &Queue, keys: &[Key], why: Removal) -> Result<Vec<Key>, Refusal> {
+    let id_of = |index: &LetterIndex, key: &Key| match why {
+        Removal::Dropped => index.id_of(key),
+        Removal::Accepted | Removal::Cancelled | Removal::Replaced => index.any_id_of(key),
+    };
+    remove_found(queue, keys, why, id_of).await
+}
+
+/// Removes the letters that `id_of` finds.
+pub(super) async fn remove_found(
+    queue: &Queue,
+    keys: &[Key],
+    why: Removal,
+    id_of: impl Fn(&LetterIndex, &Key) -> Option<MessageId>,
+) -> Result<Vec<Key>, Refusal> {
     let index = index_of(queue)?;
     let _writing = index.writing.write().await;
     if why == Removal::Cancelled && index.may_lack_replacements.load(Relaxed) {
@@ -74,12 +87,8 @@ pub(super) async fn remove(queue: &Queue, keys: &[Key], why: Removal) -> Result<
         index.reload(&queue.store).await?;
         index.may_lack_replacements.store(false, Relaxed);
     }
-    let id_of = |key: &Key| match why {
-        Removal::Dropped => index.id_of(key),
-        Removal::Cancelled => index.any_id_of(key).filter(|_| index.id_of(key).is_none()),
-        Removal::Accepted | Removal::Replaced => index.any_id_of(key),
-    };
-    let (keys, letters): (Vec<Key>, Vec<MessageId>) = keys.iter().filter_map(|key| Some((key.clone(), id_of(key)?))).unzip();
+    let (keys, letters): (Vec<Key>, Vec<MessageId>) =
+        keys.iter().filter_map(|key| Some((key.clone(), id_of(index, key)?))).unzip();
     let mut tombstones: Vec<_> =
         keys.iter().zip(letters).map(|(key, id)| letter_format::removal(&key.subscriber, id, why)).collect();
     if let Some(last) = tombstones.last_mut() {
@@ -167,7 +176,11 @@ pub async fn find_local(queue: &Queue, partition: i16, id: MessageId) -> Result<
     let mut found = Vec::new();
     for (subscriber, at) in index_of(queue)?.of_message(partition, id) {
         let Some(letter) = read_at(queue, at, letter_format::decode).await? else { continue };
-        let mark = letter.as_ref().ok().and_then(RetryMark::of);
+        let pending =
+            index_of(queue)?.with_pending(&String::from_utf8_lossy(&subscriber), |pending| pending.get((partition, id)));
+        // The index has the later due time of a job that is deferred.
+        let indexed = pending.flatten().filter(|pending| pending.id == at).map(|pending| pending.mark);
+        let mark = indexed.or_else(|| RetryMark::of(letter.as_ref().ok()?));
         let (attempts, error) = letter.map(|letter| letter_format::attempts_and_error(&letter)).unwrap_or_default();
         let id = Some(wire_id(at));
         let attempts = Some(to_i32(attempts));

@@ -20,6 +20,7 @@ const COMPARED_CHARS: usize = 60;
 const ACKNOWLEDGED: &str = "acknowledged";
 const CANCELLED: &str = "cancelled";
 const BLOCKED: &str = "blocked";
+const RECOVERING: &str = "recovering";
 
 /// In the order in which subscribers are chosen to stand for a message: the one that needs the most attention comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,6 +111,11 @@ impl JobOutcome {
 
     pub fn is_cancelled(&self) -> bool {
         self.reason == Some(CANCELLED)
+    }
+
+    /// Whether a worker may yet report that it is running or has ended.
+    pub fn is_recovering(&self) -> bool {
+        self.reason == Some(RECOVERING)
     }
 
     pub fn is_blocked(&self) -> bool {
@@ -326,9 +332,10 @@ fn of_retried(facts: &Facts, letter: &Letter) -> (JobState, Option<&'static str>
 }
 
 fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
-    let doubt = facts.standing.as_ref().and_then(|standing| standing.doubt);
+    let doubt_of = |standing: &Standing| if standing.awaits_redrive { Some(StandingDoubt::Running) } else { standing.doubt };
+    let doubt = facts.standing.as_ref().and_then(doubt_of);
     let reason = match wait.reason {
-        _ if matches!(doubt, Some(StandingDoubt::Takeover | StandingDoubt::Running)) => Some("recovering"),
+        _ if matches!(doubt, Some(StandingDoubt::Takeover | StandingDoubt::Running)) => Some(RECOVERING),
         Reason::Next | Reason::Messages | Reason::Call => None,
         Reason::Retrying if wait.behind.is_none() => None,
         Reason::Postponed if wait.behind.is_none() => Some("deferred"),

@@ -215,7 +215,7 @@ fn finished(facts: &Facts, standing: &Standing) -> Verdict {
     let before_that = facts.past.get(..missed.unwrap_or(facts.past.len())).unwrap_or_default();
     let ending = before_that.iter().rev().find_map(|past| ended(facts, past));
     if let Some(letter) = facts.letter.as_ref().filter(|letter| !is_outdated(letter, ending.as_ref())) {
-        return of_letter(letter);
+        return if standing.awaits_redrive { Verdict::Waiting(Wait::for_all(Reason::Call)) } else { of_letter(letter) };
     }
     // A seek does not undo a run, so an ending counts even if the message was replayed and then skipped.
     let interruptions = newest_first().filter(|past| matches!(past.event.what, What::Skipped { by: Mover::Interruption, .. }));

@@ -20,6 +20,7 @@ fn id(ms: i64) -> MessageId {
 fn standing(checkpoint: i64) -> Standing {
     Standing {
         is_cancelled: false,
+        awaits_redrive: false,
         is_finished: checkpoint >= 10,
         doubt: None,
         replayed: None,

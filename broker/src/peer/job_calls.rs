@@ -76,6 +76,12 @@ pub enum LetterChange {
         #[serde(with = "IdFields")]
         id: MessageId,
     },
+    /// Removes the letter, of either kind, of a job that has been cancelled in its partition.
+    Discard {
+        partition: i16,
+        #[serde(with = "IdFields")]
+        id: MessageId,
+    },
     /// Works for a few seconds, on the letters that are `left` from an earlier call or else on all.
     Selected { verb: Verb, selector: JobSelector, is_dry_run: bool, left: Option<LetterRange> },
     /// Makes ordinary letters of the pending ones.
@@ -108,6 +114,8 @@ pub struct OfferRetries {
     pub offers: Vec<OfferedAttempt>,
     /// The jobs whose retries have been cancelled, by partition.
     pub withdrawn: BTreeMap<i16, Vec<(i64, i16)>>,
+    /// The jobs that are about to be retried. The call fails unless their partitions have stored that they are dead.
+    pub to_confirm: BTreeMap<i16, Vec<(i64, i16)>>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -118,6 +126,7 @@ pub struct OfferedAttempt {
     #[serde(with = "IdFields")]
     pub letter: MessageId,
     pub attempts: u32,
+    pub waits: u32,
     /// The message in its stored form. It is empty if this only renews an offer.
     #[serde(with = "base64_text")]
     pub stored: bytes::Bytes,

@@ -18,8 +18,8 @@ use crate::lanes::{Calls, Lane};
 use crate::read::Intake;
 use crate::tasks::TaskPolicy;
 
-/// A job that its handler defers for less keeps its offer, which is cheaper than storing its letter again.
-const MIN_STORED_DEFERRAL: Duration = Duration::from_secs(1);
+/// No success ends the wait of a job whose endpoint was busy or in trouble, so it asks again at least this often.
+const MAX_UNCOUNTED_WAIT: Duration = Duration::from_secs(60);
 
 /// Identifies one attempt of a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,8 @@ pub struct Retry {
     pub letter: MessageId,
     /// The failed attempts since the command.
     pub attempts: u32,
+    /// How often an offer of this letter has ended in a wait, without an attempt.
+    pub waits: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -67,8 +69,8 @@ pub(super) struct Attempt {
 }
 
 impl Retry {
-    pub const fn new(letter: MessageId, attempts: u32) -> Self {
-        Self { letter, attempts }
+    pub const fn new(letter: MessageId, attempts: u32, waits: u32) -> Self {
+        Self { letter, attempts, waits }
     }
 }
 
@@ -133,14 +135,14 @@ impl Redrives {
                 attempt.wait = (!limit.is_last(number)).then(|| self.retry.delay_of(task, number));
             }
             Reply::Rejected => attempt.has_failed = true,
-            Reply::Deferred(wait) if wait >= MIN_STORED_DEFERRAL => {
-                attempt.wait = Some(wait);
-                // This ends the offer, so that it holds neither its key nor memory.
-                return Reply::Rejected;
+            Reply::Deferred(wait) => attempt.wait = Some(wait),
+            Reply::Busy { .. } | Reply::Failed(_) => {
+                attempt.wait = Some(self.retry.delay(attempt.retry.waits.saturating_add(1)).min(MAX_UNCOUNTED_WAIT));
             }
-            _ => {}
+            _ => return reply,
         }
-        reply
+        // A rejection ends the offer, so that the job holds neither its key nor memory while it waits.
+        Reply::Rejected
     }
 
     pub fn progress_of(&self, id: MessageId, retry: Retry) -> RetryProgress {

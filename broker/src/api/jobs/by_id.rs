@@ -113,7 +113,12 @@ impl JobChanges {
                     (outcome, _) => (false, outcome),
                 },
             };
-            if is_applied {
+            if is_applied && *verb == Verb::Cancel && outcome.letter == LetterState::Dead {
+                change.discard_letter(id).await?;
+            }
+            if outcome.is_cancelled() && *verb == Verb::Cancel && has_letter(&outcome) {
+                continue;
+            } else if is_applied {
                 tracing::debug!(queue = question.queue, subscriber, %job, ?verb, "job changed by command");
             }
             return Ok(ChangedJob { is_applied, status: outcome.into_wire(job.to_string()) });
@@ -133,13 +138,19 @@ impl Change<'_> {
             } else {
                 Err(missing_subscriber(queue, subscriber))
             };
-        } else if outcome.state == JobState::Dead && outcome.letter == LetterState::Unknown && !outcome.is_blocked() {
+        } else if outcome.letter == LetterState::Unknown && self.depends_on_letter(&outcome, id) {
             return Err(Refusal::offline(format!("the dead letters of queue {} cannot be read at the moment", queue.name)));
         }
         match self.verb {
             Verb::Cancel => self.cancel(outcome, id).await,
             Verb::Retry => self.retry(outcome, id).await,
         }
+    }
+
+    fn depends_on_letter(&self, outcome: &JobOutcome, id: MessageId) -> bool {
+        let worker = self.place.queue.worker(self.place.subscriber, self.place.partition);
+        (outcome.state == JobState::Dead && !outcome.is_blocked())
+            || worker.is_some_and(|worker| Commands(&worker).has_redrive_of(id))
     }
 
     async fn change_delayed(&self, outcome: JobOutcome) -> Result<Step, Refusal> {
@@ -182,15 +193,17 @@ impl Change<'_> {
         let commands = Commands(&worker);
         let refusal = |why| self.place.uncancelled(why);
         let is_retried = outcome.letter == LetterState::Pending;
-        if is_retried {
-            check(self.denials.retried.as_ref())?;
-            if self.change_letter(id).await? == 0 {
-                return Ok(Step::StartOver);
-            }
-        }
+        // A crash or a replay can put a job that has a letter back into its lane. That letter could still be retried.
+        let is_left_over = outcome.is_cancelled() && outcome.letter == LetterState::Dead;
         // An earlier try may have removed the letter, and failed afterwards.
-        if is_retried || (outcome.letter == LetterState::Absent && commands.has_redrive_of(id)) {
+        let is_offered = outcome.letter == LetterState::Absent && commands.has_redrive_of(id);
+        if is_retried || is_offered {
             check(self.denials.retried.as_ref())?;
+        }
+        if (is_retried || is_left_over) && self.change_letter(id).await? == 0 {
+            return Ok(Step::StartOver);
+        }
+        if is_retried || is_left_over || is_offered {
             commands.interrupt_retry(id).await.map_err(refusal)?;
         } else if outcome.letter == LetterState::Dead && commands.has_redrive_of(id) {
             return Ok(Step::Done(false, outcome));
@@ -199,13 +212,17 @@ impl Change<'_> {
         let Some(slice) = self.fetch(id).await? else { return Ok(Step::Changed) };
         let Some(message) = slice.messages().flatten().next() else { return Ok(Step::Changed) };
         Ok(match commands.cancel_job(&message).await.map_err(refusal)? {
-            Cancelled::Certainly => Step::Done(true, outcome.into_cancelled()),
-            Cancelled::UnlessFinished => Step::Changed,
+            Cancelled::Certainly if !has_letter(&outcome) => Step::Done(true, outcome.into_cancelled()),
+            _ => Step::Changed,
         })
     }
 
     async fn retry(&self, outcome: JobOutcome, id: MessageId) -> Result<Step, Refusal> {
         match (outcome.state, outcome.letter) {
+            // Its worker is about to report that it is dead.
+            (_, LetterState::Dead) if outcome.is_recovering() => {
+                Err(Refusal::busy(format!("job {} is being recovered after a takeover: repeat the command", self.job)))
+            }
             (JobState::Queued | JobState::Running, _) => Ok(Step::Done(true, outcome)),
             _ if outcome.awaits_letter => {
                 Err(Refusal::busy(format!("the dead letter of job {} is not stored yet: repeat the command", self.job)))
@@ -237,9 +254,18 @@ impl Change<'_> {
         Ok(Step::Changed)
     }
 
+    /// After a replay or a crash, an unfinished job can have a letter, which a redrive would run.
+    async fn discard_letter(&self, id: Option<MessageId>) -> Result<(), Refusal> {
+        let Some(id) = id else { return Ok(()) };
+        self.ask_letters(LetterChange::Discard { partition: self.place.partition, id }).await.map(drop)
+    }
+
     async fn change_letter(&self, id: MessageId) -> Result<u64, Refusal> {
-        let Place { queue, subscriber, partition } = self.place;
-        let change = LetterChange::One { verb: self.verb, partition, id };
+        self.ask_letters(LetterChange::One { verb: self.verb, partition: self.place.partition, id }).await
+    }
+
+    async fn ask_letters(&self, change: LetterChange) -> Result<u64, Refusal> {
+        let Place { queue, subscriber, .. } = self.place;
         let question = ChangeLetters { queue: queue.name.to_string(), subscriber: Some(subscriber.to_owned()), change };
         Ok(self.broker.change_letters(Origin::Client, question).await?.count)
     }
@@ -255,6 +281,10 @@ impl Change<'_> {
 
 fn is_unfinished(outcome: &JobOutcome) -> bool {
     matches!(outcome.state, JobState::Queued | JobState::Running | JobState::Retrying) || outcome.is_blocked()
+}
+
+fn has_letter(outcome: &JobOutcome) -> bool {
+    matches!(outcome.letter, LetterState::Dead | LetterState::Pending)
 }
 
 fn check(denial: Option<&String>) -> Result<(), Refusal> {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::driver::PAGE_BYTES;
 use super::owners::Owners;
 use crate::catalog::letter_format::{self, Key, Removal};
-use crate::catalog::{PendingLetters, Queue, RetryMark};
+use crate::catalog::{LetterIndex, PendingLetters, Queue, RetryMark};
 use crate::dead_letters::{DeadLetters, Location, store};
 use crate::memory::{Budget, Tenant, cost};
 use crate::partition::{MessageScanner, TopicFilter};
@@ -28,6 +28,9 @@ const TIME_LIMIT: Duration = Duration::from_secs(4);
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 /// This many letters share a sync, and new dead letters wait for no more than that.
 const PAGE_LETTERS: u32 = 1000;
+
+/// A partition stores within a second that a job is dead. This leaves room for a slow store, and for clocks that differ.
+const UNCONFIRMED_MS: i64 = 60_000;
 
 /// One call of a command.
 struct Command<'a> {
@@ -61,6 +64,11 @@ impl DeadLetters {
                 let _memory = if verb == Verb::Retry { Some(reserve().await?) } else { None };
                 let count = command.change_one(verb, Key { subscriber: subscriber.into(), partition, id }).await?;
                 Ok(ChangedLetters { count: count as u64, ..ChangedLetters::default() })
+            }
+            LetterChange::Discard { partition, id } => {
+                let key = Key { subscriber: subscriber.into(), partition, id };
+                let removed = store::remove_found(&letters, &[key], Removal::Cancelled, LetterIndex::any_id_of).await?;
+                Ok(ChangedLetters { count: removed.len() as u64, ..ChangedLetters::default() })
             }
             LetterChange::Selected { verb, selector, is_dry_run, left } => {
                 let _memory = reserve().await?;
@@ -105,6 +113,10 @@ impl Command<'_> {
     async fn retry(&self, mut letters: Vec<(MessageId, TMessage)>) -> Result<usize, Refusal> {
         let created = self.shared.subscriber_created(self.queue.name.as_str(), self.subscriber).await?;
         let subscriber_created = created.ok_or_else(|| Refusal::no_subscriber(self.queue.name.as_str(), self.subscriber))?;
+        let recent_ms = self.letters.store.now().earliest_ms.saturating_sub(UNCONFIRMED_MS);
+        let recent = letters.iter().filter(|(id, letter)| id.timestamp > recent_ms && RetryMark::of(letter).is_none());
+        let recent = recent.filter_map(|(_, letter)| letter_format::key(letter)).collect();
+        Owners::new(&self.shared.router, self.subscriber).confirm(self.queue, recent).await?;
         let mark = RetryMark { attempts: 0, due_ms: self.letters.store.now().earliest_ms, subscriber_created };
         for (_, letter) in &mut letters {
             RetryMark::take(letter);
@@ -166,7 +178,9 @@ impl Command<'_> {
     /// A cancellation takes the pending letters. A retry takes the others, and the pending ones that wait for another attempt.
     fn selects(&self, verb: Verb, selector: &JobSelector, letter: &StoredMessage<'_>) -> bool {
         let Some((partition, id)) = letter_format::origin(|name| letter.header(name)) else { return false };
-        let mark = RetryMark::read(|name| letter.header(name));
+        let Some(index) = &self.letters.letters else { return false };
+        let mark =
+            index.with_pending(self.subscriber, |pending| pending.get((partition, id))).flatten().map(|pending| pending.mark);
         let is_in_state = match verb {
             Verb::Cancel => mark.is_some(),
             Verb::Retry => mark.is_none_or(|mark| mark.attempts > 0 || mark.due_ms > self.letters.store.now().earliest_ms),
@@ -174,7 +188,7 @@ impl Command<'_> {
         let key = Key { subscriber: self.subscriber.into(), partition, id };
         is_in_state
             && selector.matches(letter.header(letter_format::TOPIC).unwrap_or_default(), letter.header(KEY_HEADER))
-            && self.letters.letters.as_ref().is_some_and(|index| index.any_id_of(&key) == Some(letter.id))
+            && index.any_id_of(&key) == Some(letter.id)
     }
 
     async fn cancel(&self, letters: &[(MessageId, TMessage)]) -> Result<usize, Refusal> {

@@ -32,6 +32,8 @@ const MAX_SLEEP: Duration = Duration::from_secs(10);
 pub(super) const PAGE_BYTES: usize = 1 << 20;
 /// Offers have to be renewed even while redrives have all the memory.
 const MEMORY_PATIENCE: Duration = Duration::from_secs(1);
+/// A shorter wait that is no attempt is kept only in memory. Otherwise a job that is often deferred would fill the disk with copies.
+const MIN_STORED_WAIT: Duration = Duration::from_secs(3600);
 /// A pending letter becomes an ordinary one when this part of its TTL is left, so that it does not expire unseen.
 const EXPIRY_FRACTION: i64 = 10;
 /// Looking for those takes a pass over the index.
@@ -110,9 +112,10 @@ impl<'a> Driver<'a> {
         }
         drop(memory);
         let has_accepted = self.remove_accepted(letters).await?;
+        let has_postponed = self.postpone(letters)?;
         let has_ended = self.replace_ended(letters).await?;
         self.end_expiring(letters).await?;
-        offers.map(|_| has_accepted || has_ended)
+        offers.map(|_| has_accepted || has_postponed || has_ended)
     }
 
     async fn reserve(&self) -> Option<impl Sized + use<>> {
@@ -129,7 +132,7 @@ impl<'a> Driver<'a> {
 
     fn offer(&self, origin @ (partition, id): Origin, stored: Bytes) -> Option<OfferedAttempt> {
         let letter = self.window.places.get(&origin)?.letter;
-        Some(OfferedAttempt { partition, id, letter: letter.id, attempts: letter.mark.attempts, stored })
+        Some(OfferedAttempt { partition, id, letter: letter.id, attempts: letter.mark.attempts, waits: letter.waits, stored })
     }
 
     fn key(&self, (partition, id): Origin) -> Key {
@@ -188,6 +191,24 @@ impl<'a> Driver<'a> {
             store::remove(letters, &keys, Removal::Accepted).await?;
         }
         Ok(!keys.is_empty())
+    }
+
+    fn postpone(&mut self, letters: &Queue) -> Result<bool, Refusal> {
+        let now_ms = letters.store.now().earliest_ms;
+        let offered = self.window.places.len();
+        store::index_of(letters)?.with_pending(self.subscriber, |pending| {
+            self.window.places.retain(|origin, place| match place.stage {
+                Stage::Ended(AttemptEnding { is_attempt: false, wait: Some(wait), .. }) if wait < MIN_STORED_WAIT => {
+                    // A command may have replaced the letter, so that it runs now.
+                    if pending.get(*origin).is_some_and(|letter| letter.id == place.letter.id) {
+                        pending.postpone(*origin, now_ms.saturating_add(to_i64(wait.as_millis())));
+                    }
+                    false
+                }
+                _ => true,
+            });
+        });
+        Ok(self.window.places.len() < offered)
     }
 
     async fn replace_ended(&mut self, letters: &Queue) -> Result<bool, Refusal> {

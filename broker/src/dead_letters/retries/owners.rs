@@ -57,19 +57,42 @@ impl<'a> Owners<'a> {
     }
 
     /// Keeps the offers of these cancelled retries from starting.
-    pub async fn withdraw(&self, queue: &Queue, keys: Vec<Key>) -> Result<(), Refusal> {
+    pub async fn withdraw(&mut self, queue: &Queue, keys: Vec<Key>) -> Result<(), Refusal> {
+        self.tell(queue, keys, |question| &mut question.withdrawn).await
+    }
+
+    /// Has the partitions store that these jobs are dead. Until then, a crash would make them unfinished again, and a retry that has
+    /// succeeded or was cancelled would leave no letter to show that.
+    pub async fn confirm(&mut self, queue: &Queue, keys: Vec<Key>) -> Result<(), Refusal> {
+        self.tell(queue, keys, |question| &mut question.to_confirm).await
+    }
+
+    async fn tell(
+        &mut self,
+        queue: &Queue,
+        keys: Vec<Key>,
+        list: fn(&mut OfferRetries) -> &mut BTreeMap<i16, Vec<(i64, i16)>>,
+    ) -> Result<(), Refusal> {
         for (partition, keys) in by_partition(keys, |key| key.partition) {
             let owner = self.router.owner(Origin::Client, queue, partition, Access::Write).await?;
-            let ids = keys.iter().map(|key| (key.id.timestamp, key.id.sequence)).collect();
-            let question = OfferRetries { withdrawn: BTreeMap::from([(partition, ids)]), ..self.question(queue) };
-            send(owner.as_ref(), queue, question).await?;
+            let mut question = self.question(queue);
+            list(&mut question).insert(partition, keys.iter().map(|key| (key.id.timestamp, key.id.sequence)).collect());
+            let peer = owner
+                .map(|owner| &*self.peers.entry(owner.address().to_owned()).or_insert_with(|| owner.dedicated(PEER_TIMEOUT)));
+            send(peer, queue, question).await?;
         }
         Ok(())
     }
 
     fn question(&self, queue: &Queue) -> OfferRetries {
         let subscriber = self.subscriber.to_owned();
-        OfferRetries { queue: queue.name.to_string(), subscriber, offers: Vec::new(), withdrawn: BTreeMap::new() }
+        OfferRetries {
+            queue: queue.name.to_string(),
+            subscriber,
+            offers: Vec::new(),
+            withdrawn: BTreeMap::new(),
+            to_confirm: BTreeMap::new(),
+        }
     }
 
     fn connect(&mut self, address: &str) -> bool {
@@ -92,12 +115,25 @@ async fn send(peer: Option<&Peer>, queue: &Queue, question: OfferRetries) -> Res
 
 /// Serves `offerRetries` for this broker's partitions.
 pub async fn offer_retries_local(queue: &Queue, question: OfferRetries) -> Result<Vec<Attempted>, Refusal> {
-    let OfferRetries { subscriber, offers, withdrawn, .. } = question;
+    let OfferRetries { subscriber, offers, withdrawn, to_confirm, .. } = question;
+    let read_ids = |ids: Vec<(i64, i16)>| {
+        ids.into_iter().map(|(timestamp, sequence)| MessageId::new(timestamp, sequence)).collect::<Vec<_>>()
+    };
+    for (partition, ids) in to_confirm {
+        let is_stored = match worker_of(queue, &subscriber, partition) {
+            Ok(worker) => Commands(&worker).confirm_dead(&read_ids(ids)).await,
+            Err(_) => queue.has_started_subscribers(partition),
+        };
+        if !is_stored {
+            return Err(Refusal::busy(format!(
+                "partition {partition} has not stored yet that the job is dead: repeat the command"
+            )));
+        }
+    }
     for (partition, ids) in withdrawn {
-        let ids: Vec<_> = ids.into_iter().map(|(timestamp, sequence)| MessageId::new(timestamp, sequence)).collect();
         // Without a worker, there is no offer either.
         if let Ok(worker) = worker_of(queue, &subscriber, partition) {
-            Commands(&worker).withdraw_retries(&ids);
+            Commands(&worker).withdraw_retries(&read_ids(ids));
         }
     }
     let partitions = by_partition(offers, |offer| offer.partition);
@@ -111,7 +147,11 @@ async fn offer_in(queue: &Queue, subscriber: &str, partition: i16, offers: Vec<O
     };
     let ids: Vec<_> = offers.iter().map(|offer| offer.id).collect();
     let read = |offer: OfferedAttempt| {
-        RetryOffer::new(offer.id, Retry::new(offer.letter, offer.attempts), StoredSlice::from_stored(offer.stored).ok().flatten())
+        RetryOffer::new(
+            offer.id,
+            Retry::new(offer.letter, offer.attempts, offer.waits),
+            StoredSlice::from_stored(offer.stored).ok().flatten(),
+        )
     };
     let progress = Commands(&worker).offer_retries(offers.into_iter().map(read).collect()).await;
     let answer = |(id, progress)| match progress {

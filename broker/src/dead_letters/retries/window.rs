@@ -49,11 +49,12 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Follows the letters that were removed or replaced.
+    /// Follows the letters that were removed, replaced or postponed.
     pub fn follow(&mut self, pending: &mut PendingLetters) {
         self.places.retain(|origin, place| {
             let Some(letter) = pending.get(*origin) else { return false };
-            let is_replaced = std::mem::replace(&mut place.letter, letter).id != letter.id;
+            let earlier = std::mem::replace(&mut place.letter, letter);
+            let is_replaced = (earlier.id, earlier.waits) != (letter.id, letter.waits);
             // If a command has replaced it, an attempt that is under way counts for the new letter.
             !is_replaced || matches!(place.stage, Stage::Offered { .. } | Stage::Accepted)
         });

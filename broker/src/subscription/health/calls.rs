@@ -65,6 +65,8 @@ pub fn reply_to(
     let mut call = EndedCall { case, health, has_evidence, was_failing, now };
     let finding = call.observe(overlapped);
     match finding {
+        // A worker that is killed takes all of its jobs with it, so that costs a retry no attempt either.
+        Finding::Reply(Reply::Lost) if case.origin == FailureOrigin::Retry => Reply::Lost,
         _ if matches!(case.origin, FailureOrigin::Redrive | FailureOrigin::Retry) && may_have_failed_handler(case.outcome) => {
             reply_to_redrive(&case)
         }

@@ -48,6 +48,8 @@ pub struct Standing {
     pub is_finished: bool,
     /// A cancellation keeps it from being sent again, even if it is not finished yet.
     pub is_cancelled: bool,
+    /// A worker was running its letter when the partition was taken over, and has yet to report.
+    pub awaits_redrive: bool,
     /// Set if it counts as unfinished only because the partition's worker cannot tell yet.
     pub doubt: Option<StandingDoubt>,
     /// When a command has last made finished messages up to this one run again.

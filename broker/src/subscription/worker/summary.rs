@@ -117,6 +117,8 @@ impl WorkerState {
         Standing {
             is_finished: message.is_finished,
             is_cancelled: self.delivery.details().is_cancelled(id, stored),
+            awaits_redrive: self.delivery.hold().lists_any_redrive(id)
+                && self.takeover.doubt_about(MessageId::MIN, self.delivery.hold()).is_some(),
             doubt: self.takeover.doubt_about(id, self.delivery.hold()).or(is_unread.then_some(StandingDoubt::Record)),
             replayed: replayed.map(|replayed| Moment(replayed.at)),
             is_after_checkpoint: id > report.checkpoint.id,

@@ -38,10 +38,12 @@ use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::dead_letters::Location;
+use crate::explain::{JobOutcome, JobState};
 use crate::peer::job_calls::{Candidate, Candidates, FindCandidates, ListedState, Rank};
 use crate::peer::{Access, Origin, Peer, Route};
 use crate::refusal::Refusal;
 use crate::subscription::TASK_SUBSCRIBER;
+use crate::time::Moment;
 
 /// Someone is waiting for the page, and the next one continues the search.
 const PAGE_TIME: Duration = Duration::from_millis(800);
@@ -82,6 +84,7 @@ struct Page<'a> {
     state: &'a str,
     selector: JobSelector,
     limit: usize,
+    began: Moment,
     deadline: Instant,
     jobs: Vec<TListedJob>,
     warnings: BTreeSet<String>,
@@ -127,6 +130,7 @@ impl JobList {
             state: &args.state,
             selector: args.selector.into(),
             limit,
+            began: Moment::now(),
             deadline: Instant::now() + PAGE_TIME,
             jobs: Vec::new(),
             warnings: BTreeSet::new(),
@@ -233,15 +237,34 @@ impl JobList {
     async fn confirm(&self, page: &mut Page<'_>, order: Order, candidates: Vec<Candidate>) -> Option<Rank> {
         let (context, queue, subscriber) = (page.context, page.queue, page.subscriber);
         let mut later = candidates.iter().skip(1).map(|job| order.rank_of(job)).collect::<Vec<_>>().into_iter();
-        let look_up = |job: Candidate| async move {
-            let job_id = JobId::Stored { partition: job.partition, id: job.id }.to_string();
+        let status_of = |job_id: String| {
             let args = rpc::GetJobStatusArgs { queue_name: queue.wire_name(), job_id, subscriber: subscriber.into() };
-            (self.statuses.get(context, args).await, job)
+            self.statuses.get(context, args)
+        };
+        let look_up = |mut job: Candidate| async move {
+            let stored_id = JobId::Stored { partition: job.partition, id: job.id }.to_string();
+            // A letter outlasts its message, without which the handle of a delayed put no longer finds the job.
+            if job.job_id != stored_id
+                && job.id.timestamp < queue.delayed.retained_from_ms()
+                && status_of(job.job_id.clone()).await.is_ok_and(|status| status.state.as_deref() == Some("unknown"))
+            {
+                job.job_id.clone_from(&stored_id);
+            }
+            (status_of(stored_id).await, job)
         };
         let mut answers = stream::iter(candidates).map(look_up).buffered(CONCURRENT_LOOKUPS).boxed();
         while let Some((status, job)) = answers.next().await {
             match status {
                 Ok(status) if status.state.as_deref() == Some(page.state) => page.add(job, status),
+                // Fast workers take the first queued jobs before they can be looked up, which would leave every page empty.
+                Ok(status)
+                    if page.state == JobState::Queued.name()
+                        && status.attempts == Some(1)
+                        && status.started_at_ms >= Some(page.began.0) =>
+                {
+                    let queued = JobOutcome::new(JobState::Queued, None).into_wire(String::new());
+                    page.add(job, TJobStatus { subscriber: status.subscriber, ..queued });
+                }
                 Ok(_) => {}
                 Err(refusal) => page.warn(&refusal.message),
             }

@@ -1,11 +1,19 @@
 //! A partition's part in `retry`: it runs the attempts that the owner of the dead letters offers, and ends the wait of a retrying job.
 
+use std::time::Duration;
+
+use hqueue_delivery::MessageState;
 use hqueue_delivery::{Event, RetryOffer, RetryProgress, TopicId};
 use hqueue_protocol::id::MessageId;
+use tokio::time::timeout;
 
 use super::Commands;
 use crate::subscription::report::{Mover, What};
 use crate::subscription::worker::progress::{self, keeper};
+use crate::subscription::worker::state::WorkerState;
+
+/// The answer to a stored letter is on its way, and takes no longer than this.
+const LETTER_PATIENCE: Duration = Duration::from_secs(1);
 
 impl Commands<'_> {
     /// Makes or renews the offers, and says how far each has come. An offer that is not renewed for a few seconds is dropped.
@@ -24,7 +32,10 @@ impl Commands<'_> {
             // The former owner may be running these very jobs, or have left them running on a worker that has yet to return.
             let may_return = state.takeover.age() < worker.context.options().worker_timeout();
             let is_elsewhere = |id| state.awaits_former_owner() || (may_return && state.delivery.hold().lists_any_redrive(id));
-            let may_add = |offer: &RetryOffer| !is_stopped && !is_unserved(offer) && !is_elsewhere(offer.id);
+            // A letter that is stored after the retry has succeeded would make the job dead again.
+            let may_add = |offer: &RetryOffer| {
+                !is_stopped && !is_unserved(offer) && !is_elsewhere(offer.id) && !awaits_letter(state, offer.id)
+            };
             let without_message = |offer: &RetryOffer| RetryOffer::new(offer.id, offer.retry, None);
             let admitted: Vec<_> =
                 offers.iter().map(|offer| if may_add(offer) { offer.clone() } else { without_message(offer) }).collect();
@@ -66,8 +77,18 @@ impl Commands<'_> {
         self.0.lock().delivery.details().is_offered_as_letter(id)
     }
 
-    /// Stores the waits that have been ended, and returns whether a restart would know of that.
+    /// Like [`confirm`](Self::confirm), once these jobs, whose letters are stored, have left their lanes.
+    pub async fn confirm_dead(&self, ids: &[MessageId]) -> bool {
+        let have_left = self.0.until(|state| !ids.iter().any(|id| awaits_letter(state, *id)));
+        timeout(LETTER_PATIENCE, have_left).await.is_ok() && self.confirm().await
+    }
+
+    /// Stores the partition's progress and waits, and returns whether a restart would know of them.
     pub async fn confirm(&self) -> bool {
         keeper::confirm(self.0).await && progress::store_checkpoint(self.0).await
     }
+}
+
+fn awaits_letter(state: &WorkerState, id: MessageId) -> bool {
+    state.delivery.details().state_of(id) == Some(MessageState::DeadLettering)
 }
