@@ -41,22 +41,22 @@ pub async fn look_up(store: &dyn QueueStore, partition: i16, id: MessageId) -> R
 
 fn in_block(block: &Block, id: MessageId, partition: i16) -> Result<Found, StoreError> {
     for part in block.parts.iter().filter(|part| part.last >= id) {
-        let mut next = None;
-        let found = part.runs(|message| {
-            if message.id > id {
-                next.get_or_insert(message.id);
-            }
-            message.id == id
-        });
-        let found = found.map_err(|error| StoreError::Damaged {
+        let next = part.messages().find(|message| !message.as_ref().is_ok_and(|message| message.id < id));
+        let next = next.transpose().map_err(|error| StoreError::Damaged {
             path: format!("partition {partition}").into(),
             reason: format!("messages from {} on cannot be read: {error}", part.first),
         })?;
-        if let Some(message) = found.into_iter().next() {
-            return Ok(Found::Stored(message));
-        }
-        if next.is_some() {
-            return Ok(Found::Never { next });
+        match next {
+            Some(message) if message.id == id => {
+                return Ok(Found::Stored(StoredSlice {
+                    bytes: part.bytes.slice_ref(message.raw),
+                    count: 1,
+                    first: id,
+                    last: id,
+                }));
+            }
+            Some(message) => return Ok(Found::Never { next: Some(message.id) }),
+            None => {}
         }
     }
     Ok(Found::Never { next: None })
