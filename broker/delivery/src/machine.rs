@@ -711,10 +711,10 @@ impl Delivery {
             Found::NeedsLetter(id) => Action::FindLetter(id),
             Found::NeedsPause => Action::Again,
             Found::Job(request) => Action::Send(*request),
-            Found::Redrive(slice) => {
+            Found::Redrive { slice, may_be_earlier } => {
                 let intake = Intake { lanes: &mut self.lanes, record: self.recorder.record(), pacer: self.pacer.as_deref() };
                 let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
-                redrives.adopt(&slice, &mut self.calls, intake).map_or_else(Action::Refuse, Action::Send)
+                redrives.adopt(&slice, may_be_earlier, &mut self.calls, intake).map_or_else(Action::Refuse, Action::Send)
             }
             Found::Result { call, task, result } => {
                 self.account.add_reply(&self.calls, call, result.reply);

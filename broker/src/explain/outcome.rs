@@ -7,8 +7,7 @@ use hqueue_protocol::generated::TJobStatus;
 
 use super::facts::{Facts, Letter};
 use super::released::Release;
-use super::verdict::common_obstacle;
-use super::verdict::{Reason, Verdict, Wait, has_ended_since, of_gone};
+use super::verdict::{Reason, Verdict, Wait, common_obstacle, has_ended_since, of_gone, was_buried};
 use crate::catalog::letter_format::Removal;
 use crate::subscription::{Call, MessageState, Mover, Standing, StandingDoubt, What};
 use crate::time::Moment;
@@ -72,6 +71,8 @@ pub struct JobOutcome {
     /// Its dead letter is about to be stored.
     pub awaits_letter: bool,
     pub letter: LetterState,
+    /// It has been dead, or a replay may have come after that.
+    pub may_have_been_dead: bool,
     pub(super) subscriber: Option<Vec<u8>>,
     attempts: u32,
     error: Option<String>,
@@ -90,6 +91,7 @@ impl JobOutcome {
             unavailable: None,
             awaits_letter: false,
             letter: LetterState::Absent,
+            may_have_been_dead: false,
             subscriber: None,
             attempts: 0,
             error: None,
@@ -144,6 +146,8 @@ impl JobOutcome {
             None if facts.letters_away.is_some() => LetterState::Unknown,
             None => LetterState::Absent,
         };
+        let is_replayed = facts.standing.as_ref().is_some_and(|standing| standing.replayed.is_some());
+        outcome.may_have_been_dead = was_buried(facts) || (facts.lacks_history && is_replayed);
         let mut last_call = None;
         for past in &facts.past {
             match &past.event.what {

@@ -222,6 +222,10 @@ impl Calls {
         self.tracked.get_mut(id)
     }
 
+    pub fn obsolete(&self) -> &[OpenCall] {
+        &self.obsolete
+    }
+
     pub fn obsolete_mut(&mut self, id: CallId) -> Option<&mut OpenCall> {
         self.obsolete.iter_mut().find(|call| call.id == id)
     }

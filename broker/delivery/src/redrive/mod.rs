@@ -27,7 +27,7 @@ pub use self::results::{MAX_OFFERS, Unaccepted};
 use self::retries::Attempt;
 pub use self::retries::{Retry, RetryOffer, RetryProgress};
 use self::sharing::{share_key, share_limit};
-use crate::call::Request;
+use crate::call::{CallId, Request};
 use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{self, CallLimits, Plan, Selector, Step};
 use crate::fail::{self, Poison, Replies, RetryState, poison};
@@ -50,6 +50,8 @@ struct RedriveOffer {
     until: Instant,
     /// Set if it is an attempt of a retry.
     attempt: Option<Attempt>,
+    /// The call of an adopted run whose failure must not count as that attempt.
+    earlier_run: Option<CallId>,
 }
 
 #[derive(Debug)]
@@ -205,7 +207,13 @@ impl Redrives {
     }
 
     /// Makes a call of a letter that a worker is running, because the partition's previous owner has redriven it.
-    pub fn adopt(&mut self, slice: &StoredSlice, calls: &mut Calls, mut ordinary: Intake<'_>) -> Result<Request, Unadopted> {
+    pub fn adopt(
+        &mut self,
+        slice: &StoredSlice,
+        may_be_earlier: bool,
+        calls: &mut Calls,
+        mut ordinary: Intake<'_>,
+    ) -> Result<Request, Unadopted> {
         self.refresh_if_idle(ordinary.lanes);
         let id = ordinal(slice.first);
         let name = self.lanes.rules().lane_of(slice.messages().flatten().next().as_ref());
@@ -220,7 +228,12 @@ impl Redrives {
             return Err(Unadopted::NotYet);
         }
         match adoption::adopt(&mut self.lanes, calls, &[slice.first], Ordinal::MAX, true)? {
-            Adoption::Done(request) => Ok(request),
+            Adoption::Done(request) => {
+                if let Some(offer) = self.offers.get_mut(&id) {
+                    offer.earlier_run = may_be_earlier.then_some(request.call);
+                }
+                Ok(request)
+            }
             Adoption::Load | Adoption::Hidden(_) | Adoption::Unread(_) => Err(Unadopted::Never),
         }
     }
@@ -316,7 +329,7 @@ impl Redrives {
         let slice = StoredSlice { bytes: slice.bytes.to_vec().into(), ..slice };
         self.body_bytes += slice.bytes.len();
         self.bodies.insert(slice.clone());
-        self.offers.insert(id, RedriveOffer { slice, lane, is_letter, until, attempt: None });
+        self.offers.insert(id, RedriveOffer { slice, lane, is_letter, until, attempt: None, earlier_run: None });
     }
 
     fn remove(&mut self, id: Ordinal) -> Option<RedriveOffer> {

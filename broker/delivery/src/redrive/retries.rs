@@ -106,6 +106,10 @@ impl Redrives {
         }
     }
 
+    pub fn has_retry(&self, id: MessageId) -> bool {
+        self.offers.get(&ordinal(id)).is_some_and(|offer| offer.attempt.is_some())
+    }
+
     pub fn withdraw_retries(&mut self, calls: &mut Calls, ids: &[MessageId], interrupts: bool) {
         let now = self.lanes.rules().now;
         for id in ids {
@@ -122,14 +126,15 @@ impl Redrives {
 
     /// Notes what follows if this reply ends an attempt of a retry. Returns the reply to apply.
     pub fn judge_retry(&mut self, calls: &Calls, call: CallId, reply: Reply, limit: AttemptLimit, task: &TaskPolicy) -> Reply {
-        let call = calls.find(call).filter(|call| call.is_redelivery && call.messages() == 1);
-        let Some((first, _)) = call.and_then(|call| call.parts.first()) else { return reply };
+        let open = calls.find(call).filter(|call| call.is_redelivery && call.messages() == 1);
+        let Some((first, _)) = open.and_then(|call| call.parts.first()) else { return reply };
         let Some(offer) = self.offers.get_mut(first) else { return reply };
         // An operator who interrupts the job wants it dead again.
         let is_interrupted = self.lanes.get(offer.lane).is_some_and(|lane| *first < lane.dead_to());
         let Some(attempt) = offer.attempt.as_mut().filter(|_| !is_interrupted) else { return reply };
         let number = attempt.retry.attempts.saturating_add(1);
         match reply {
+            Reply::Failed(_) | Reply::Rejected if offer.earlier_run == Some(call) => attempt.wait = Some(Duration::ZERO),
             Reply::Failed(failure) if failure.is_attempt => {
                 attempt.has_failed = true;
                 attempt.wait = (!limit.is_last(number)).then(|| self.retry.delay_of(task, number));

@@ -390,6 +390,10 @@ impl<'a> Details<'a> {
         self.redrives.is_some_and(|redrives| redrives.has_letter(ordinal(id)))
     }
 
+    pub fn is_offered_as_retry(&self, id: MessageId) -> bool {
+        self.redrives.is_some_and(|redrives| redrives.has_retry(id))
+    }
+
     /// How far an offered attempt of a retry has come.
     pub fn retried(&self, id: MessageId, retry: Retry) -> RetryProgress {
         self.redrives.map_or(RetryProgress::Absent, |redrives| redrives.progress_of(id, retry))

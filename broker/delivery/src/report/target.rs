@@ -126,6 +126,17 @@ impl Details<'_> {
         running
     }
 
+    /// The calls that still have this message from before a seek. They belong to no lane, so nothing has to be condemned or stored.
+    pub fn running_since_seek(&self, id: MessageId) -> Vec<Running> {
+        let at = ordinal(id);
+        let position_in = |call: &OpenCall| match &call.state {
+            CallState::Ahead { ids, .. } => ids.contains(&id).then_some(0),
+            _ => call.parts.iter().any(|(first, end)| (*first..*end).contains(&at)).then(|| position(call, at)),
+        };
+        let running = |call| Some(Running { position: position_in(call)?, call: call.id, is_condemned: true, is_stored: true });
+        self.calls.obsolete().iter().filter_map(running).collect()
+    }
+
     fn is_stored(&self, lane: &Lane, message: Ordinal) -> bool {
         let is_covered = self.room.record.is_some_and(|record| message <= record.end().after);
         is_covered && lane.stored.is_some() && !lane.is_changed && !lane.is_in_write

@@ -335,7 +335,12 @@ impl Hold {
 
     /// Whether a worker or a former owner may yet report that this message is running or finished.
     pub fn may_hear_of(&self, id: MessageId) -> bool {
-        (self.is_waiting() || self.former.is_some()) && ordinal(id) <= self.started_to.max(self.inherited_to)
+        (self.is_waiting() || self.former.is_some()) && self.may_have_run(id)
+    }
+
+    /// Whether this message may have had a run that the stored progress does not show.
+    pub fn may_have_run(&self, id: MessageId) -> bool {
+        ordinal(id) <= self.started_to.max(self.inherited_to)
     }
 
     /// Whether this job was running when the partition was taken over, and its worker has yet to report.

@@ -104,7 +104,9 @@ impl RunningJob {
             }
             Guess::Redrive => {
                 let has_letter = self.has_letter.ok_or(Found::NeedsLetter(last))?;
-                return if has_letter { search.message(last).map(Found::Redrive) } else { Err(NEVER) };
+                let may_be_earlier = self.has_ended || self.epoch.is_some();
+                let found = |slice| Found::Redrive { slice, may_be_earlier };
+                return if has_letter { search.message(last).map(found) } else { Err(NEVER) };
             }
         };
         request.may_have_run = true;

@@ -52,7 +52,11 @@ pub enum Found {
     /// The call of a running job has begun.
     Job(Box<Request>),
     /// The running job is the redrive of this message.
-    Redrive(StoredSlice),
+    Redrive {
+        slice: StoredSlice,
+        /// The run is over or is no redelivery, so it may have begun before the job was retried.
+        may_be_earlier: bool,
+    },
     /// A call has begun, to which this result has to be applied.
     Result {
         call: CallId,

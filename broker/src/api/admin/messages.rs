@@ -217,10 +217,14 @@ impl MessageAdmin {
 
     pub async fn find_dead_letters(
         &self,
-        _: RequestContext,
+        context: RequestContext,
         args: rpc::FindDeadLettersArgs,
     ) -> Result<Vec<TKeptLetter>, Refusal> {
         let letters = self.broker.registry.find(&args.queue_name).await?;
+        // The index is empty or outdated until this broker has claimed the partition.
+        if let Some(owner) = self.broker.router.owner(context.origin, &letters, 0, Access::Write).await? {
+            return Ok(owner.call::<rpc::FindDeadLetters>(&args).await?);
+        }
         dead_letters::find_local(&letters, args.partition, read_id(&args.id)?).await
     }
 

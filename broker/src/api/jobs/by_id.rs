@@ -116,7 +116,7 @@ impl JobChanges {
             if is_applied && *verb == Verb::Cancel && outcome.letter == LetterState::Dead {
                 change.discard_letter(id).await?;
             }
-            if outcome.is_cancelled() && *verb == Verb::Cancel && has_letter(&outcome) {
+            if outcome.is_cancelled() && *verb == Verb::Cancel && may_have_letter(&outcome) {
                 continue;
             } else if is_applied {
                 tracing::debug!(queue = question.queue, subscriber, %job, ?verb, "job changed by command");
@@ -149,7 +149,8 @@ impl Change<'_> {
 
     fn depends_on_letter(&self, outcome: &JobOutcome, id: MessageId) -> bool {
         let worker = self.place.queue.worker(self.place.subscriber, self.place.partition);
-        (outcome.state == JobState::Dead && !outcome.is_blocked())
+        outcome.may_have_been_dead
+            || (outcome.state == JobState::Dead && !outcome.is_blocked())
             || worker.is_some_and(|worker| Commands(&worker).has_redrive_of(id))
     }
 
@@ -212,7 +213,7 @@ impl Change<'_> {
         let Some(slice) = self.fetch(id).await? else { return Ok(Step::Changed) };
         let Some(message) = slice.messages().flatten().next() else { return Ok(Step::Changed) };
         Ok(match commands.cancel_job(&message).await.map_err(refusal)? {
-            Cancelled::Certainly if !has_letter(&outcome) => Step::Done(true, outcome.into_cancelled()),
+            Cancelled::Certainly if !may_have_letter(&outcome) => Step::Done(true, outcome.into_cancelled()),
             _ => Step::Changed,
         })
     }
@@ -283,8 +284,12 @@ fn is_unfinished(outcome: &JobOutcome) -> bool {
     matches!(outcome.state, JobState::Queued | JobState::Running | JobState::Retrying) || outcome.is_blocked()
 }
 
-fn has_letter(outcome: &JobOutcome) -> bool {
-    matches!(outcome.letter, LetterState::Dead | LetterState::Pending)
+fn may_have_letter(outcome: &JobOutcome) -> bool {
+    match outcome.letter {
+        LetterState::Dead | LetterState::Pending => true,
+        LetterState::Unknown => outcome.may_have_been_dead,
+        LetterState::Absent => false,
+    }
 }
 
 fn check(denial: Option<&String>) -> Result<(), Refusal> {

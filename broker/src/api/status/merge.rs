@@ -66,16 +66,27 @@ pub fn is_online(partition: &TPartitionStatus) -> bool {
 }
 
 fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatus {
-    // A broker that has no partition of it knows only that it exists, its dead letters, and the jobs that it once sent.
+    // A broker that has no partition of it knows only that it exists, its dead letters and retries, and the jobs that it once sent.
     let knows =
         |s: &TSubscriptionStatus| s.checkpoints.as_ref().is_some_and(|c| !c.is_empty()) || s.state.as_deref() == Some("broken");
     match (knows(&a), knows(&b)) {
-        (true, false) if a.tasks.is_none() => a,
-        (false, true) if b.tasks.is_none() => b,
-        (_, false) => TSubscriptionStatus { tasks: tasks::merge(a.tasks, b.tasks), ..a },
-        (false, true) => TSubscriptionStatus { tasks: tasks::merge(a.tasks, b.tasks), ..b },
+        (_, false) => add_outsider(a, b),
+        (false, true) => add_outsider(b, a),
         (true, true) => combine(a, b),
     }
+}
+
+/// Adds what a broker without a partition says. Its lag is that of the retries, if it owns the dead letters.
+fn add_outsider(mut status: TSubscriptionStatus, outsider: TSubscriptionStatus) -> TSubscriptionStatus {
+    if outsider.lag_messages > Some(0) {
+        status.workload = Some(workload::merge(&status, &outsider));
+        status.lag_messages = sum(status.lag_messages, outsider.lag_messages);
+        status.lag_seconds = status.lag_seconds.max(outsider.lag_seconds);
+    }
+    if status.tasks.is_some() || status.checkpoints.as_ref().is_none_or(Vec::is_empty) {
+        status.tasks = tasks::merge(status.tasks, outsider.tasks);
+    }
+    status
 }
 
 fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatus {

@@ -133,7 +133,7 @@ pub async fn offer_retries_local(queue: &Queue, question: OfferRetries) -> Resul
     for (partition, ids) in withdrawn {
         // Without a worker, there is no offer either.
         if let Ok(worker) = worker_of(queue, &subscriber, partition) {
-            Commands(&worker).withdraw_retries(&read_ids(ids));
+            Commands(&worker).withdraw_retries(&read_ids(ids)).await;
         }
     }
     let partitions = by_partition(offers, |offer| offer.partition);

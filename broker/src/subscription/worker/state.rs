@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use hqueue_delivery::{Action, CallId, CallTable, Delivery, Demand, Event, How, Losses, Phase, Request, Stale};
 use hqueue_metadata::Checkpoint;
+use hqueue_metadata::Replayed;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
@@ -164,7 +165,11 @@ impl WorkerState {
         while let Some(ending) = self.delivery.next_ending() {
             // A further seek can come between a replayed call and its result.
             let is_ordinary = matches!(&circumstances, Circumstances::Call(Some(report)) if !report.call.is_redelivery);
-            if (matches!(ending.how, How::Consumed | How::Cancelled(_)) || (ending.how == How::Repeated && is_ordinary))
+            let is_cancelled = matches!(ending.how, How::Cancelled(_));
+            if is_cancelled && ending.ids.first().is_some_and(|run| self.delivery.hold().may_have_run(*run.start())) {
+                // A crash can come between a job's letter and the record of its end.
+                self.letters.on_consumed(&ending.ids, Replayed::new(i64::MIN, i64::MAX));
+            } else if (is_cancelled || ending.how == How::Consumed || (ending.how == How::Repeated && is_ordinary))
                 && let Some(replay) = self.checkpoint.past().replayed
             {
                 self.letters.on_consumed(&ending.ids, replay);

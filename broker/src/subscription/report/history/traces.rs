@@ -10,7 +10,7 @@ use super::journal::Journal;
 use super::keys::{Place, SubscriberId, cell_of};
 use super::scan::Scan;
 use crate::refusal::Refusal;
-use crate::subscription::report::entry::{LogEntry, What};
+use crate::subscription::report::entry::{LogEntry, Mover, What};
 
 /// The latest thing that a message's cell says about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,9 +53,13 @@ impl<'a> Traces<'a> {
             self.cells.insert(place, entries);
         }
         let entries = self.cells.get(&place).into_iter().flatten().chain(&self.unstored);
-        let traces = entries.filter_map(|entry| Some((trace_in(&entry.what, id)?, entry.order)));
-        // A failed redrive or resend does not undo an ending.
-        Ok(traces.max_by_key(|(trace, order)| (*trace != Trace::Failed, *order)).map(|(trace, _)| trace))
+        let traces = entries.filter_map(|entry| Some((trace_in(&entry.what, id)?, entry)));
+        // As in `explain`, a failed redrive does not undo a skip, and neither undoes an ending.
+        let rank = |(trace, entry): &(Trace, &LogEntry)| {
+            let is_ending = !matches!(entry.what, What::Skipped { by, .. } if by != Mover::Cancel);
+            (*trace != Trace::Failed, is_ending, entry.order)
+        };
+        Ok(traces.max_by_key(rank).map(|(trace, _)| trace))
     }
 }
 

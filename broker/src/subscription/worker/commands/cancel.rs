@@ -2,7 +2,7 @@
 //!
 //! 1. The id is stored with the checkpoint. From then on the job is not sent, also after a restart.
 //! 2. After a takeover, the command waits until the workers have said whether they are running the job or have finished it.
-//! 3. If the job is in a call, it is interrupted. A success that arrives first wins.
+//! 3. If the job is in a call, also in one from before a seek, it is interrupted. A success that arrives first wins.
 //!
 //! `cancelled_ids` takes the job out of its lane afterwards, so the command does not have to read a backlog up to it.
 
@@ -74,6 +74,11 @@ impl Commands<'_> {
             self.await_reports_of(message.id, deadline).await?;
             self.stop_handler(message, deadline).await?;
         }
+        worker.update(|state| {
+            let cancellation = state.commands.cancellations.begin(state.delivery.details().running_since_seek(message.id));
+            cancellation.lock().is_durable = true;
+        });
+        self.await_end_of_call(message.id, deadline).await?;
         Ok(added)
     }
 
@@ -81,12 +86,14 @@ impl Commands<'_> {
     pub async fn interrupt_retry(&self, id: MessageId) -> Result<(), Uncancelled> {
         let worker = self.0;
         let deadline = Instant::now() + PATIENCE;
-        self.withdraw_retries(&[id]);
+        self.withdraw_retries(&[id]).await;
         // A retry has no place in the partition, so any wait for reports concerns it.
         self.await_reports_of(MessageId::MIN, deadline).await?;
         worker.update(|state| {
             state.handle(Event::RetriesWithdrawn { ids: &[id], interrupts: true });
-            let cancellation = state.commands.cancellations.begin(state.delivery.running(Target::Message(id)));
+            let mut running = state.delivery.running(Target::Message(id));
+            running.extend(state.delivery.details().running_since_seek(id));
+            let cancellation = state.commands.cancellations.begin(running);
             cancellation.lock().is_durable = true;
         });
         self.await_end_of_call(id, deadline).await
@@ -100,14 +107,14 @@ impl Commands<'_> {
     }
 
     async fn stop_handler(&self, message: &StoredMessage<'_>, deadline: Instant) -> Result<(), Uncancelled> {
-        if is_running(&self.0.lock(), message.id) {
+        if !self.0.lock().delivery.running(Target::Message(message.id)).is_empty() {
             let condemned = timeout_at(deadline, self.condemn(message, false)).await;
             let Ok(Ok(cancellation)) = condemned else { return Err(Uncancelled::MayBeRunning) };
             if let Some(cancellation) = cancellation {
                 cancellation.lock().is_durable = true;
             }
         }
-        self.await_end_of_call(message.id, deadline).await
+        Ok(())
     }
 
     async fn await_end_of_call(&self, id: MessageId, deadline: Instant) -> Result<(), Uncancelled> {
@@ -144,7 +151,7 @@ fn is_unread(state: &WorkerState, id: MessageId) -> bool {
 }
 
 fn is_running(state: &WorkerState, id: MessageId) -> bool {
-    !state.delivery.running(Target::Message(id)).is_empty()
+    !state.delivery.running(Target::Message(id)).is_empty() || !state.delivery.details().running_since_seek(id).is_empty()
 }
 
 fn is_in_doubt(state: &WorkerState, id: MessageId) -> bool {

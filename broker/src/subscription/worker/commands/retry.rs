@@ -58,7 +58,7 @@ impl Commands<'_> {
     }
 
     /// Follows the removal of these jobs' pending letters by a cancellation. Those that are in calls may still succeed.
-    pub fn withdraw_retries(&self, ids: &[MessageId]) {
+    pub async fn withdraw_retries(&self, ids: &[MessageId]) {
         let worker = self.0;
         worker.update(|state| {
             let details = state.delivery.details();
@@ -70,6 +70,8 @@ impl Commands<'_> {
             }
             state.handle(Event::RetriesWithdrawn { ids, interrupts: false });
         });
+        // The list of skipped jobs finds them only through the history.
+        worker.context.reporter.calls.store().await;
     }
 
     /// Whether the job's letter is offered or running here.

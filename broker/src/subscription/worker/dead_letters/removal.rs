@@ -102,7 +102,14 @@ async fn remove_replayed(worker: &Arc<SubscriptionWorker>) -> Result<bool, Strin
     let (ids, runs) = worker.lock().letters.replayed.page();
     if runs > 0 {
         request(worker, &ids).await?;
-        worker.lock().letters.replayed.remove_first(runs);
+        worker.update(|state| {
+            state.letters.replayed.remove_first(runs);
+            // A retry would otherwise still run, and without its letter nobody could cancel it.
+            let retried: Vec<_> = ids.iter().copied().filter(|id| state.delivery.details().is_offered_as_retry(*id)).collect();
+            if !retried.is_empty() {
+                state.handle(Event::RetriesWithdrawn { ids: &retried, interrupts: false });
+            }
+        });
         tokio::task::coop::consume_budget().await;
     }
     Ok(ids.len() >= PAGE_IDS)
