@@ -29,6 +29,7 @@ mod finished;
 mod floods;
 mod handovers;
 mod history;
+mod job_commands;
 mod jobs;
 mod leases;
 mod many_slots;

@@ -92,6 +92,11 @@ impl Worker {
         self.state.lock().topics = Some(topics);
     }
 
+    /// Sets the subscriber of its next registrations.
+    pub fn set_subscriber(&self, name: &'static str) {
+        self.state.lock().subscriber = Some(name);
+    }
+
     /// Breaks the stream on which this step happens next, and returns at that moment. Dropping the future calls that off.
     pub async fn cut_at(&self, step: Step) {
         let happened = self.state.lock().cut.aim(step);
@@ -115,7 +120,9 @@ impl Worker {
         while !self.state.lock().is_leaving {
             let running = self.state.lock().named();
             let finished = self.state.lock().ledger.unconfirmed();
+            let subscriber = self.state.lock().subscriber.unwrap_or("s");
             let registration = TRegistration {
+                subscriber: Some(subscriber.into()),
                 worker_i_d: Some(id.to_owned()),
                 running: Some(running.clone()),
                 finished: Some(finished.clone()),

@@ -55,6 +55,8 @@ pub(super) struct State {
     pub(super) cut: Cut,
     pub(super) busy_threads: u16,
     pub(super) is_leaving: bool,
+    /// Replaces the subscriber `s`.
+    pub(super) subscriber: Option<&'static str>,
     pub(super) topics: Option<Vec<Vec<u8>>>,
 }
 

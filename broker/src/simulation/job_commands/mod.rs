@@ -1,0 +1,85 @@
+//! Jobs are cancelled and retried at random, among crashes, moves, seeks and expiry.
+//!
+//! Each job keeps a list of what has happened to it, which `rules` judges at the end. `cases` has scenarios without random commands.
+
+mod cases;
+mod job;
+mod lists;
+mod operator;
+mod rules;
+mod scene;
+mod troubles;
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use self::job::Plan;
+use self::scene::Scene;
+use super::seeds::{find_failure, seeds, simulate};
+use super::world::host::millis;
+use crate::catalog::FORGETS_PENDING_LETTERS;
+use crate::subscription::CANCELS_WITHOUT_STORING;
+
+/// Long enough for about five faults, and for jobs to die, be retried and die again.
+const BUSY_TIME: Duration = Duration::from_secs(45);
+
+async fn cancel_and_retry(concurrency_per_key: u8) {
+    let (mut scene, brokers) = Scene::start(2, concurrency_per_key).await;
+    scene.start_workers();
+    let until = Instant::now() + BUSY_TIME;
+    let produce = async {
+        while Instant::now() < until {
+            scene.put(Plan::random()).await;
+            sleep(millis(0..350)).await;
+        }
+    };
+    let (_brokers, ..) = tokio::join!(
+        troubles::break_brokers(&scene, brokers, until),
+        troubles::seek_and_expire(&scene, until),
+        operator::keep_changing(&scene, until),
+        operator::keep_changing(&scene, until),
+        produce,
+    );
+    scene.pause().await;
+    let mut violations = lists::compare_with_statuses(&scene).await;
+    scene.drain().await;
+    violations.extend(lists::compare_with_statuses(&scene).await);
+    for job in scene.jobs.lock().iter() {
+        violations.extend(rules::judge(job).into_iter().map(|violation| format!("{violation:?}: {job}")));
+    }
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn cancels_and_retries_hold_with_ordered_keys() {
+    simulate(seeds(2), async || cancel_and_retry(1).await);
+}
+
+#[test]
+fn cancels_and_retries_hold_with_parallel_keys() {
+    simulate(seeds(1), async || cancel_and_retry(3).await);
+}
+
+fn assert_found(expected: rules::Violation, plant: fn()) {
+    let log = find_failure(0..60, async || {
+        plant();
+        cancel_and_retry(1).await;
+    });
+    assert!(log.contains(&format!("{expected:?}: ")), "{log}");
+}
+
+#[test]
+fn a_planted_cancel_that_is_not_stored_is_found() {
+    assert_found(rules::Violation::StartedAfterCancel, || CANCELS_WITHOUT_STORING.set(true));
+}
+
+#[test]
+fn a_planted_loss_of_pending_letters_is_found() {
+    assert_found(rules::Violation::LostRetry, || FORGETS_PENDING_LETTERS.set(true));
+}
+
+#[test]
+fn a_planted_cancel_of_other_jobs_is_found() {
+    assert_found(rules::Violation::WrongEnding, || hqueue_delivery::CANCELS_NEIGHBOURS.set(true));
+}
