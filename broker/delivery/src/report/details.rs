@@ -252,12 +252,16 @@ impl<'a> Details<'a> {
         let mut candidates = holder.into_iter().chain(name.and_then(|name| overflow::lane_for(lanes, name)));
         let unsorted = candidates.find(|lane| lane.is_unsorted() && lane.backlog.may_hold(ordinal(id)));
         let is_unsorted = unsorted.is_some();
+        // The cursor moves back only when the lanes are regrouped.
+        let awaits_replay = self.replays_after().is_some_and(|after| id > after);
         let is_surely_unfinished =
-            id > cursor.end().id || unsorted.is_some_and(|lane| lane.backlog.is_known_to_hold(ordinal(id)));
+            awaits_replay || id > cursor.end().id || unsorted.is_some_and(|lane| lane.backlog.is_known_to_hold(ordinal(id)));
         let lane = holder.filter(|lane| !lane.is_unsorted()).or(own);
         let is_known = record.is_none_or(|record| record.absent().is_empty()) || (is_loaded && !must_search);
         let is_finished = if id <= self.floor.checkpoint().id {
             true
+        } else if awaits_replay {
+            false
         } else if id > cursor.end().id {
             cursor.restored().is_some_and(|restored| restored.fate(id, key) == Fate::Finished)
         } else {

@@ -54,7 +54,7 @@ fn is_shown_as_cancelled(job: &Job, cancel: &Event) -> bool {
     job.events.iter().filter(|event| event.began >= cancel.ended).all(|event| match &event.what {
         // A new owner says so until the workers have reported on the jobs that its checkpoint lists as running.
         What::Status(status) if status != CANCELLED && status != "running/recovering" => {
-            let is_forgotten = status.starts_with("unknown") || status == "skipped/expired";
+            let is_forgotten = status.starts_with("unknown") || status == "skipped/expired" || status == "dead/letter_gone";
             // A seek can pass the job before the sweeper has reached it.
             let is_passed = status == "skipped/seek" && happened(job, What::MayBeSkipped, cancel.began, event.ended);
             is_passed

@@ -191,7 +191,8 @@ impl<'a> Finder<'a> {
         };
         let trace = traces.of(message.id).await?;
         Ok(match state {
-            ListedState::Queued => trace.is_none(),
+            // A crash can make a job unfinished again after its history has ended.
+            ListedState::Queued => trace.is_none() || (has_ended == Some(false) && trace != Some(Trace::Failed)),
             ListedState::Succeeded => trace == Some(Trace::Consumed),
             // A seek or a filter leaves nothing in the cell.
             _ => trace == Some(Trace::Skipped) || (has_ended == Some(true) && matches!(trace, None | Some(Trace::Failed))),
