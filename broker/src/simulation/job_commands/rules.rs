@@ -56,7 +56,8 @@ fn is_shown_as_cancelled(job: &Job, cancel: &Event) -> bool {
         What::Status(status) if status != CANCELLED && status != "running/recovering" => {
             let is_forgotten = status.starts_with("unknown") || status == "skipped/expired" || status == "dead/letter_gone";
             // A seek can pass the job before the sweeper has reached it.
-            let is_passed = status == "skipped/seek" && happened(job, What::MayBeSkipped, cancel.began, event.ended);
+            let is_passed = ["skipped/seek", "skipped/interrupted"].contains(&status.as_str())
+                && happened(job, What::MayBeSkipped, cancel.began, event.ended);
             is_passed
                 || happened(job, What::MayBeReplayed, cancel.began, event.ended)
                 || (is_forgotten && job.has(What::MayHaveExpired))
