@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::calls::IdFields;
 
+/// Each id is a timestamp and a sequence number.
+pub type IdsByPartition = BTreeMap<i16, Vec<(i64, i16)>>;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verb {
@@ -113,9 +116,9 @@ pub struct OfferRetries {
     /// In ascending order of their partitions.
     pub offers: Vec<OfferedAttempt>,
     /// The jobs whose retries have been cancelled, by partition.
-    pub withdrawn: BTreeMap<i16, Vec<(i64, i16)>>,
+    pub withdrawn: IdsByPartition,
     /// The jobs that are about to be retried. The call fails unless their partitions have stored that they are dead.
-    pub to_confirm: BTreeMap<i16, Vec<(i64, i16)>>,
+    pub to_confirm: IdsByPartition,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use hqueue_protocol::stored::StoredSlice;
 use crate::catalog::Queue;
 use crate::catalog::letter_format::{Key, Origin as JobOrigin};
 use crate::dead_letters::offers::{by_partition, worker_of};
-use crate::peer::job_calls::{AttemptEnding, Attempted, OfferRetries, OfferedAttempt};
+use crate::peer::job_calls::{AttemptEnding, Attempted, IdsByPartition, OfferRetries, OfferedAttempt};
 use crate::peer::{Access, Origin, Peer, Route, Router, ask};
 use crate::refusal::Refusal;
 use crate::subscription::Commands;
@@ -71,7 +71,7 @@ impl<'a> Owners<'a> {
         &mut self,
         queue: &Queue,
         keys: Vec<Key>,
-        list: fn(&mut OfferRetries) -> &mut BTreeMap<i16, Vec<(i64, i16)>>,
+        list: fn(&mut OfferRetries) -> &mut IdsByPartition,
     ) -> Result<(), Refusal> {
         for (partition, keys) in by_partition(keys, |key| key.partition) {
             let owner = self.router.owner(Origin::Client, queue, partition, Access::Write).await?;

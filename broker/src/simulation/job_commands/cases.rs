@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::job::{MAIL, Plan, REPORT};
 use super::lists::list;
-use super::operator::{cancel, cancel_selection, retry};
+use super::operator::{cancel, cancel_selection, retry, retry_selection};
 use super::rules::CANCELLED;
 use super::scene::Scene;
 use super::troubles::seek;
@@ -177,17 +177,20 @@ fn cancelling_interrupts_a_job_that_has_been_running_since_before_a_seek() {
 #[test]
 fn a_job_whose_death_a_crash_has_undone_loses_its_letter_when_its_task_is_cancelled() {
     simulate(seeds(1), async || {
-        let (scene, brokers) = start().await;
+        let (mut scene, brokers) = start().await;
         let job = scene.put(Plan { failures: usize::MAX, ..Plan::of(MAIL) }).await;
         while scene.status(job).await != "dead" {}
         scene.workers.iter().for_each(|(host, _)| host.crashed.cancel());
         let _brokers = join_all(brokers.into_iter().map(|broker| broker.crash(&scene.cluster, PROMPTLY))).await;
-        sleep(MINUTE).await;
+        sleep(PROMPTLY).await;
         assert_eq!((letters(&scene).await, lag(&scene).await), (1, 1));
         cancel_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+        // The letter stays until the workers have reported.
+        retry_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+        scene.start_workers();
         sleep(MINUTE).await;
         assert_eq!(scene.status(job).await, CANCELLED);
-        assert_eq!((letters(&scene).await, lag(&scene).await), (0, 0));
+        assert_eq!((runs(&scene, job), letters(&scene).await, lag(&scene).await), (1, 0, 0));
     });
 }
 

@@ -112,7 +112,7 @@ pub(super) async fn cancel_selection(scene: &Scene, selector: TJobSelector) {
     }
 }
 
-async fn retry_selection(scene: &Scene, selector: TJobSelector) {
+pub(super) async fn retry_selection(scene: &Scene, selector: TJobSelector) {
     let began = Moment::now();
     let (mut dead, _warnings) = list(scene, "dead", &selector).await;
     dead.retain(|(_, status)| status.reason.is_none());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hqueue_delivery::MessageState;
 use hqueue_delivery::{Event, RetryOffer, RetryProgress, TopicId};
 use hqueue_protocol::id::MessageId;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Commands;
 use crate::subscription::report::{Mover, What};
@@ -34,7 +34,11 @@ impl Commands<'_> {
             let is_elsewhere = |id| state.awaits_former_owner() || (may_return && state.delivery.hold().lists_any_redrive(id));
             // A letter that is stored after the retry has succeeded would make the job dead again.
             let may_add = |offer: &RetryOffer| {
-                !is_stopped && !is_unserved(offer) && !is_elsewhere(offer.id) && !awaits_letter(state, offer.id)
+                !is_stopped
+                    && !is_unserved(offer)
+                    && !is_elsewhere(offer.id)
+                    && !awaits_letter(state, offer.id)
+                    && !is_outdated(state, offer)
             };
             let without_message = |offer: &RetryOffer| RetryOffer::new(offer.id, offer.retry, None);
             let admitted: Vec<_> =
@@ -93,4 +97,19 @@ impl Commands<'_> {
 
 fn awaits_letter(state: &WorkerState, id: MessageId) -> bool {
     state.delivery.details().state_of(id) == Some(MessageState::DeadLettering)
+}
+
+/// Whether the letter is going to be removed: a crash or a replay has made its job unfinished again, which has been cancelled or has
+/// succeeded since.
+fn is_outdated(state: &WorkerState, offer: &RetryOffer) -> bool {
+    let details = state.delivery.details();
+    let message = offer.message.as_ref().and_then(|slice| slice.messages().flatten().next());
+    if message.is_some() && state.letters.awaits_removal(offer.id) {
+        return true;
+    } else if !details.is_cancelled(offer.id, message.as_ref()) {
+        return false;
+    }
+    // A selection also covers the jobs that are really dead, whose retries must not wait for a record that nobody loads.
+    let report = details.message(offer.id, message.as_ref(), false, Instant::now());
+    !report.is_finished && (!report.is_in_doubt || state.delivery.hold().may_hear_of(offer.id))
 }

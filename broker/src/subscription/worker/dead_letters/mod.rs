@@ -76,4 +76,9 @@ impl Letters {
     pub fn on_consumed(&mut self, ids: &[RangeInclusive<MessageId>], replay: Replayed) {
         self.replayed.add(ids, replay);
     }
+
+    /// Whether that has yet to happen to this message's letter.
+    pub fn awaits_removal(&self, id: MessageId) -> bool {
+        self.replayed.contains(id)
+    }
 }

@@ -20,6 +20,10 @@ impl ReplayedIds {
         self.0.is_empty()
     }
 
+    pub fn contains(&self, id: MessageId) -> bool {
+        self.0.iter().any(|run| run.contains(&id))
+    }
+
     pub fn bytes(&self) -> usize {
         self.0.capacity() * size_of::<RangeInclusive<MessageId>>()
     }
