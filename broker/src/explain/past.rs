@@ -8,6 +8,7 @@ use super::verdict::{Verdict, explanation};
 use crate::partition::TopicFilter;
 use crate::refusal::Refusal;
 use crate::subscription::{Journal, LogEntry, StoredPast, Subscription, What};
+use crate::time::Moment;
 
 /// The message that is being explained.
 #[derive(Clone, Copy)]
@@ -51,7 +52,7 @@ impl Subject<'_> {
                 self.add_past(facts, subscription, stored.of(subscriber));
             }
             if lacks_ending(facts) && !facts.was_excluded {
-                stored.read_ranges(subscriber).await?;
+                stored.read_ranges(subscriber, replayed(facts)).await?;
                 self.add_past(facts, subscription, stored.of(subscriber));
             }
         }
@@ -61,7 +62,13 @@ impl Subject<'_> {
 
 fn lacks_ending(facts: &Facts) -> bool {
     let is_open = matches!(explanation(facts), Verdict::BelowCheckpoint | Verdict::Filtered { .. } | Verdict::PassedOver { .. });
-    is_open && !facts.was_skipped()
+    // A replay undoes a skip, so a later seek may have passed the message.
+    is_open
+        && !facts.past.iter().any(|past| matches!(past.event.what, What::Skipped { .. }) && Some(past.event.at) > replayed(facts))
+}
+
+fn replayed(facts: &Facts) -> Option<Moment> {
+    facts.standing.as_ref()?.replayed
 }
 
 /// Follows the changes of the filter backwards, to find which calls have carried the message and which filter has decided about it.

@@ -10,6 +10,7 @@ use super::keys::{Place, SubscriberId, cell_of};
 use super::scan::Scan;
 use crate::refusal::Refusal;
 use crate::subscription::report::entry::{LogEntry, What};
+use crate::time::Moment;
 
 /// Rows of ranges come from commands, and from a pull consumer, whose next row has the answer. No real history needs more.
 const MAX_RANGE_ROWS: usize = 2000;
@@ -58,15 +59,18 @@ impl<'a> StoredPast<'a> {
         self.read(Place::Filters, None).await
     }
 
-    /// Looks for a range in which the subscriber has skipped or committed the message.
-    pub async fn read_ranges(&mut self, subscriber: SubscriberId) -> Result<(), Refusal> {
+    /// Looks for a range in which the subscriber has skipped or committed the message. One from before a replay is not the last word.
+    pub async fn read_ranges(&mut self, subscriber: SubscriberId, replayed: Option<Moment>) -> Result<(), Refusal> {
         let keys = Place::Ranges(self.id).through(Place::Ranges(MessageId::MAX), subscriber);
         let mut scan = Scan::new(&*self.journal.table, self.partition, keys);
         for _ in 0..MAX_RANGE_ROWS {
             let Some((_, value)) = scan.next().await? else { break };
             if let Some(found) = decode(&value, Some(self.id)).filter(|found| !found.is_empty()) {
+                let is_current = found.iter().any(|entry| Some(entry.at) > replayed);
                 self.entries.entry(subscriber).or_default().extend(found);
-                break;
+                if is_current {
+                    break;
+                }
             }
         }
         Ok(())

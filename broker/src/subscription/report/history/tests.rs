@@ -93,7 +93,7 @@ impl Rig {
     async fn stored(&self, id: MessageId) -> Vec<LogEntry> {
         let mut past = StoredPast::new(&self.journal, 0, id, None);
         past.read_cell().await.unwrap();
-        past.read_ranges(self.calls.id()).await.unwrap();
+        past.read_ranges(self.calls.id(), None).await.unwrap();
         past.of(self.calls.id()).to_vec()
     }
 
