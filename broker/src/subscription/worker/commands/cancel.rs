@@ -70,8 +70,14 @@ impl Commands<'_> {
         } else if added == Cancelled::Certainly {
             return Ok(added);
         }
-        if worker.lock().delivery.details().is_cancelled(message.id, Some(message)) {
+        let is_cancelled = |state: &WorkerState| state.delivery.details().is_cancelled(message.id, Some(message));
+        if is_cancelled(&worker.lock()) {
             self.await_reports_of(message.id, deadline).await?;
+            // A seek has replayed the job meanwhile. Interrupting it now would make a dead letter.
+            let is_replayed = |state: &WorkerState| !is_cancelled(state) && is_running(state, message.id);
+            if is_replayed(&worker.lock()) {
+                return Err(Uncancelled::NotYet);
+            }
             self.stop_handler(message, deadline).await?;
         }
         worker.update(|state| {
