@@ -55,6 +55,8 @@ def test_the_readme(hqueue_broker, tmp_path):
 
 
 MANUAL = examples("docs/python.md")
+# `print` writes each argument and its newline separately. Where two threads can print, an example therefore passes one string, and its
+# pattern is not anchored.
 PRINTS = [
     r"2 \d+:\d+ False",
     "^True\nTrue True$",
