@@ -268,7 +268,10 @@ struct TDelayedPut {
   /** The put's first message, if findNamed was asked for it. */
   12: optional TMessage message,
   /** From selectDelayed: how many of its messages match. */
-  13: optional i32 matching
+  13: optional i32 matching,
+  /** For a schedule: the job id of its latest occurrence, and when that was released. Absent if it has not run, or that is not known. */
+  14: optional string lastJobID,
+  15: optional i64 lastRunAtMs
 }
 
 /** A push that a worker received from a former owner or on a former stream, and whose result that broker may not have. */
@@ -1022,7 +1025,9 @@ struct TListedJob {
   1: TJobStatus status,
   2: binary task,
   3: optional binary key,
-  4: optional binary arguments
+  4: optional binary arguments,
+  /** When the job entered its partition. Absent for a scheduled job. */
+  5: optional i64 queuedAtMs
 }
 
 struct TJobPage {

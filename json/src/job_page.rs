@@ -4,7 +4,7 @@ use hqueue_protocol::generated::{TJobPage, TListedJob};
 use serde::Serialize;
 
 use crate::job_status::JobStatus;
-use crate::text::{list, lossy, name};
+use crate::text::{list, lossy, name, rfc3339};
 
 /// A page of a subscriber's jobs that are in one state.
 #[derive(Debug, Serialize)]
@@ -41,6 +41,9 @@ struct ListedJob {
     /// The value of the message. It needs the `consume` grant.
     #[serde(skip_serializing_if = "Option::is_none")]
     arguments: Option<String>,
+    /// When the job entered its partition. Absent for a scheduled job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queued_at: Option<String>,
 }
 
 impl From<TListedJob> for ListedJob {
@@ -50,6 +53,7 @@ impl From<TListedJob> for ListedJob {
             task: name(job.task),
             key: job.key.as_deref().map(lossy),
             arguments: job.arguments.as_deref().map(lossy),
+            queued_at: job.queued_at_ms.map(rfc3339),
         }
     }
 }

@@ -151,6 +151,12 @@ pub struct DelayedPut {
     time_zone: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     every: Option<String>,
+    /// The job id of a schedule's latest occurrence. Absent if it has not run yet, or that is no longer known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_job_id: Option<String>,
+    /// When that occurrence was released.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_run_at: Option<String>,
 }
 
 impl From<TDelayedPut> for DelayedPut {
@@ -163,6 +169,8 @@ impl From<TDelayedPut> for DelayedPut {
             cron: put.cron,
             time_zone: put.time_zone,
             every: put.every_ms.map(|ms| duration::format(Duration::from_millis(ms.unsigned_abs()))),
+            last_job_id: put.last_job_i_d,
+            last_run_at: put.last_run_at_ms.map(rfc3339),
             handle: put.handle.unwrap_or_default(),
             partition: put.partition_i_d.unwrap_or_default(),
             deliver_at: rfc3339(put.deliver_at_ms.unwrap_or_default()),

@@ -170,3 +170,21 @@ fn a_producer_gets_the_state_without_the_error_or_the_worker() {
     assert!(security.run(&broker, "admin", &["job", "q", job]).text().contains("answered 422"));
     web.send("GET", &format!("queues/other/jobs?id={job}"), "").problem(403, "other");
 }
+
+#[test]
+fn a_scheduled_job_has_a_task_and_a_queued_one_has_an_age() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    let http = Http::new(&broker);
+    let messages = ["first", "second"].map(|topic| json!({"topic": topic, "value": "v"}));
+    let handle = text(&http.post("queues/q/messages", json!({"messages": messages, "delay": "1h"}))["handle"]).to_owned();
+    for (suffix, topic) in [("", "first"), (".1", "second")] {
+        assert_eq!(http.get(&format!("queues/q/delayed/{handle}{suffix}/explain"))["topic"], topic);
+    }
+    let stored = http.post("queues/q/raw?topic=t", "v");
+    let first_row = |state: &str| http.get(&format!("queues/q/subscribers/tasks/job-list?state={state}"))["jobs"][0].clone();
+    let scheduled = first_row("scheduled");
+    assert_eq!((text(&scheduled["job_id"]), scheduled.get("queued_at")), (handle.as_str(), None));
+    let queued_at: jiff::Timestamp = text(&first_row("queued")["queued_at"]).parse().unwrap();
+    assert_eq!(format!("{}:0", queued_at.as_millisecond()), text(&stored["ids"][0]));
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hqueue::{HQueue, IfPending, NewMessage, PublishOptions, Target};
 use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient, TNaming, TPublishRequest};
-use hqueue_tests::http::Http;
+use hqueue_tests::http::{Http, text};
 use hqueue_tests::message::to_put;
 use hqueue_tests::schedules::{pending, put_named};
 use hqueue_tests::security::Security;
@@ -84,6 +84,28 @@ fn an_occurrence_has_its_name_and_time_but_not_the_trace_of_the_declaration() {
     broker.run(&["truncate_queue", "q"]).refused(2, &["and its schedule"]);
     broker.run(&["truncate_queue", "q", "--yes"]).text();
     assert_eq!(put_named(&broker, "k", &["--every=1d"])["replaced"], false);
+}
+
+#[test]
+fn the_last_run_is_known_after_a_crash_and_a_new_declaration() {
+    let mut broker = broker();
+    put_named(&broker, "later", &["--every=2d"]);
+    let first = put_named(&broker, "k", &["--every=1d", "--delay=0s"]);
+    let listed = |broker: &Broker| Http::new(broker).get("queues/q/delayed?schedules=true")["delayed"].clone();
+    wait("it has run", PATIENCE, || listed(&broker)[0]["last_job_id"] == first["handle"]);
+    let ran_at = listed(&broker)[0]["last_run_at"].clone();
+    broker.kill();
+    broker.restart();
+    put_named(&broker, "k", &["--every=1d"]);
+
+    let schedules = listed(&broker);
+    assert_eq!([&schedules[0]["last_job_id"], &schedules[0]["last_run_at"]], [&first["handle"], &ran_at]);
+    assert_eq!([schedules[1].get("last_job_id"), schedules[1].get("last_run_at")], [None, None]);
+    assert_eq!(json!(pending(&broker, &["--schedules"])), schedules);
+    let job = text(&first["handle"]);
+    assert_eq!(Http::new(&broker).get(&format!("queues/q/jobs/{job}"))["state"], "queued");
+    let table = broker.run(&["delayed", "list", "q", "--last-run"]).text();
+    assert!(table.contains(&format!("every 1d\t{}\t{job}\n", text(&ran_at))) && table.ends_with("every 2d\t-\t-\n"), "{table}");
 }
 
 #[test]

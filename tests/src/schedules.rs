@@ -46,6 +46,13 @@ pub fn check_and_cancel(broker: &Broker) {
         };
         scan.code == Some(0) && BTreeSet::len(&keys(scan.json_lines())) == KEYS.len()
     });
+    let schedules = pending(broker, &["--schedules"]);
+    let messages = released().json_lines();
+    for schedule in schedules {
+        let stamp = format!("{}.0", schedule["last_job_id"].as_str().unwrap());
+        let run = messages.iter().find(|message| message["headers"]["hq-delayed"] == stamp).unwrap();
+        assert_eq!(run["value"], schedule["key"]);
+    }
     for key in KEYS {
         broker.run(&["delayed", "cancel", "q", "--name=n", "--key", key]).text();
     }

@@ -17,8 +17,9 @@ use hqueue_storage::delayed::Handle;
 
 use super::selector::{SelectorFlags, counted, unsupported};
 use crate::confirm::Confirm;
-use crate::connection::{Connection, Format};
+use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output::cells::{or_dash, text};
 use crate::output::print_json;
 use crate::stderr::{note, say};
 use crate::stdout::stdout;
@@ -58,6 +59,11 @@ pub(crate) struct Delayed {
     /// With list, print only schedules.
     #[arg(long, conflicts_with = "handles")]
     schedules: bool,
+    /// With list, add the time and the job id of each schedule's last run.
+    ///
+    /// Both are "-" if it has not run yet, or that is no longer known. JSON always includes them.
+    #[arg(long, conflicts_with = "handles")]
+    last_run: bool,
     /// With cancel, count what --topic and --key select, and change nothing.
     #[arg(long, conflicts_with_all = ["handles", "name"])]
     dry_run: bool,
@@ -77,6 +83,9 @@ enum Action {
 
 impl Delayed {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        if self.last_run && self.action != Action::List {
+            return Err(Failure::usage("--last-run applies only to list"));
+        }
         if let Some(name) = &self.name {
             return self.run_named(name).await;
         }
@@ -106,7 +115,7 @@ impl Delayed {
         if self.action == Action::List {
             let mut found = hqueue.admin().call_named::<FindNamed>(&args).await?;
             found.truncate(self.limit.unwrap_or(1));
-            return print_page(self.connection.format, found);
+            return self.print_page(found);
         }
         let found = if key == Some(name.as_bytes()) { hqueue.admin().call_named::<FindNamed>(&args).await? } else { Vec::new() };
         if !hqueue.queue(&self.queue)?.cancel_named(name, key).await? {
@@ -130,10 +139,27 @@ impl Delayed {
             page.retain(|put| !is_schedule(put) || put.name.is_none() || printed.insert((put.name.clone(), put.key.clone())));
             page.truncate(remaining);
             remaining -= page.len();
-            print_page(self.connection.format, page)?;
+            self.print_page(page)?;
             let Some(next) = next.filter(|_| remaining > 0) else { return Ok(()) };
             cursor = next;
         }
+    }
+
+    fn print_page(&self, page: Vec<TDelayedPut>) -> Result<(), Failure> {
+        let mut out = BufWriter::new(io::stdout().lock());
+        for put in page {
+            if self.connection.is_json() {
+                writeln!(out, "{}", serde_json::to_string(&hqueue_json::DelayedPut::from(put))?)?;
+            } else {
+                let last_run = if self.last_run && is_schedule(&put) { last_run_columns(&put) } else { String::new() };
+                let put = DelayedPut::from(put);
+                let DelayedPut { handle, deliver_at_ms, partition, messages, bytes, topic, .. } = &put;
+                let due = rfc3339(*deliver_at_ms);
+                let named = named_columns(&put);
+                writeln!(out, "{handle}\t{due}\t{partition}\t{messages}\t{bytes}\t{}{named}{last_run}", escaped(topic))?;
+            }
+        }
+        Ok(out.flush()?)
     }
 
     /// Returns the next puts, and the cursor of the page after them. A search stops once it has found `wanted` puts.
@@ -277,19 +303,8 @@ fn handle(text: &str) -> Result<String, String> {
     }
 }
 
-fn print_page(format: Format, page: Vec<TDelayedPut>) -> Result<(), Failure> {
-    let mut out = BufWriter::new(io::stdout().lock());
-    for put in page {
-        if format == Format::Json {
-            writeln!(out, "{}", serde_json::to_string(&hqueue_json::DelayedPut::from(put))?)?;
-        } else {
-            let put = DelayedPut::from(put);
-            let DelayedPut { handle, deliver_at_ms, partition, messages, bytes, topic, .. } = &put;
-            let due = rfc3339(*deliver_at_ms);
-            writeln!(out, "{handle}\t{due}\t{partition}\t{messages}\t{bytes}\t{}{}", escaped(topic), named_columns(&put))?;
-        }
-    }
-    Ok(out.flush()?)
+fn last_run_columns(put: &TDelayedPut) -> String {
+    format!("\t{}\t{}", or_dash(put.last_run_at_ms.map(rfc3339)), or_dash(put.last_job_i_d.as_deref().map(text)))
 }
 
 /// Empty for a put that has neither a name nor a schedule.

@@ -644,6 +644,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/deletion-preview": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Count the jobs that would run again if a subscriber were deleted */
+        get: operations["preview_deletion"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/subscribers/{subscriber}/interrupt": {
         parameters: {
             query?: never;
@@ -1278,6 +1295,11 @@ export interface components {
             count: number;
             /** @description False if the search took too long, so that there may be more. */
             exact: boolean;
+            /**
+             * Format: int64
+             * @description How many of them an operator had set aside with `skip`.
+             */
+            set_aside: number;
         };
         /** @description A dead letter has to match every field that is given. */
         DeadLetterFilter: {
@@ -1354,6 +1376,10 @@ export interface components {
             key?: string | null;
             /** @description Takes the place of a key that is not UTF-8. */
             key_base64?: string | null;
+            /** @description The job id of a schedule's latest occurrence. Absent if it has not run yet, or that is no longer known. */
+            last_job_id?: string | null;
+            /** @description When that occurrence was released. */
+            last_run_at?: string | null;
             /** Format: int32 */
             messages: number;
             /** @description The name and the key of a named put are shown only to a caller that may produce or consume. */
@@ -1363,6 +1389,22 @@ export interface components {
             time_zone?: string | null;
             /** @description The topic of the first message. */
             topic?: string | null;
+        };
+        /** @description The jobs that the deletion of a subscriber affects. */
+        DeletionPreview: {
+            /** @description False if the counts are estimates, for example because a partition is offline. */
+            exact: boolean;
+            /**
+             * Format: int64
+             * @description The stored jobs that are finished (succeeded, skipped or dead), and that a worker would receive again once it has recreated
+             *     the subscriber. It is absent unless this is the subscriber of tasks or Celery.
+             */
+            repeated?: number | null;
+            /**
+             * Format: int64
+             * @description The subscriber's backlog.
+             */
+            unfinished: number;
         };
         DeliveryStatus: {
             /**
@@ -1621,6 +1663,8 @@ export interface components {
             arguments?: string | null;
             /** @description It needs the `consume` grant. */
             key?: string | null;
+            /** @description When the job entered its partition. Absent for a scheduled job. */
+            queued_at?: string | null;
             /** @description The name of the task, which is the topic of the message. */
             task: string;
         };
@@ -2559,6 +2603,7 @@ export type Definition = components['schemas']['Definition'];
 export type DelayedMessages = components['schemas']['DelayedMessages'];
 export type DelayedPage = components['schemas']['DelayedPage'];
 export type DelayedPut = components['schemas']['DelayedPut'];
+export type DeletionPreview = components['schemas']['DeletionPreview'];
 export type DeliveryStatus = components['schemas']['DeliveryStatus'];
 export type Difference = components['schemas']['Difference'];
 export type Dropped = components['schemas']['Dropped'];
@@ -4307,6 +4352,37 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Redriven"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    preview_deletion: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeletionPreview"];
                 };
             };
             /** @description An error */

@@ -1860,10 +1860,13 @@ pub struct TDelayedPut {
   pub message: Option<TMessage>,
   /// From selectDelayed: how many of its messages match.
   pub matching: Option<i32>,
+  /// For a schedule: the job id of its latest occurrence, and when that was released. Absent if it has not run, or that is not known.
+  pub last_job_i_d: Option<String>,
+  pub last_run_at_ms: Option<i64>,
 }
 
 impl TDelayedPut {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13>(handle: F1, partition_i_d: F2, deliver_at_ms: F3, messages: F4, bytes: F5, topic: F6, name: F7, key: F8, cron: F9, time_zone: F10, every_ms: F11, message: F12, matching: F13) -> TDelayedPut where F1: Into<Option<String>>, F2: Into<Option<i16>>, F3: Into<Option<i64>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<String>>, F8: Into<Option<Vec<u8>>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<TMessage>>, F13: Into<Option<i32>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15>(handle: F1, partition_i_d: F2, deliver_at_ms: F3, messages: F4, bytes: F5, topic: F6, name: F7, key: F8, cron: F9, time_zone: F10, every_ms: F11, message: F12, matching: F13, last_job_i_d: F14, last_run_at_ms: F15) -> TDelayedPut where F1: Into<Option<String>>, F2: Into<Option<i16>>, F3: Into<Option<i64>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<String>>, F8: Into<Option<Vec<u8>>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<TMessage>>, F13: Into<Option<i32>>, F14: Into<Option<String>>, F15: Into<Option<i64>> {
     TDelayedPut {
       handle: handle.into(),
       partition_i_d: partition_i_d.into(),
@@ -1878,6 +1881,8 @@ impl TDelayedPut {
       every_ms: every_ms.into(),
       message: message.into(),
       matching: matching.into(),
+      last_job_i_d: last_job_i_d.into(),
+      last_run_at_ms: last_run_at_ms.into(),
     }
   }
 }
@@ -1898,6 +1903,8 @@ impl TSerializable for TDelayedPut {
     let mut f_11: Option<i64> = None;
     let mut f_12: Option<TMessage> = None;
     let mut f_13: Option<i32> = None;
+    let mut f_14: Option<String> = None;
+    let mut f_15: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1957,6 +1964,14 @@ impl TSerializable for TDelayedPut {
           let val = i_prot.read_i32()?;
           f_13 = Some(val);
         },
+        14 => {
+          let val = i_prot.read_string()?;
+          f_14 = Some(val);
+        },
+        15 => {
+          let val = i_prot.read_i64()?;
+          f_15 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1978,6 +1993,8 @@ impl TSerializable for TDelayedPut {
       every_ms: f_11,
       message: f_12,
       matching: f_13,
+      last_job_i_d: f_14,
+      last_run_at_ms: f_15,
     };
     Ok(ret)
   }
@@ -2049,6 +2066,16 @@ impl TSerializable for TDelayedPut {
       o_prot.write_i32(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.last_job_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lastJobID", TType::String, 14))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.last_run_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lastRunAtMs", TType::I64, 15))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2070,6 +2097,8 @@ impl Default for TDelayedPut {
       every_ms: Some(0),
       message: None,
       matching: Some(0),
+      last_job_i_d: Some("".to_owned()),
+      last_run_at_ms: Some(0),
     }
   }
 }
@@ -7723,15 +7752,18 @@ pub struct TListedJob {
   pub task: Option<Vec<u8>>,
   pub key: Option<Vec<u8>>,
   pub arguments: Option<Vec<u8>>,
+  /// When the job entered its partition. Absent for a scheduled job.
+  pub queued_at_ms: Option<i64>,
 }
 
 impl TListedJob {
-  pub fn new<F1, F2, F3, F4>(status: F1, task: F2, key: F3, arguments: F4) -> TListedJob where F1: Into<Option<TJobStatus>>, F2: Into<Option<Vec<u8>>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>> {
+  pub fn new<F1, F2, F3, F4, F5>(status: F1, task: F2, key: F3, arguments: F4, queued_at_ms: F5) -> TListedJob where F1: Into<Option<TJobStatus>>, F2: Into<Option<Vec<u8>>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i64>> {
     TListedJob {
       status: status.into(),
       task: task.into(),
       key: key.into(),
       arguments: arguments.into(),
+      queued_at_ms: queued_at_ms.into(),
     }
   }
 }
@@ -7743,6 +7775,7 @@ impl TSerializable for TListedJob {
     let mut f_2: Option<Vec<u8>> = Some(Vec::new());
     let mut f_3: Option<Vec<u8>> = None;
     let mut f_4: Option<Vec<u8>> = None;
+    let mut f_5: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -7766,6 +7799,10 @@ impl TSerializable for TListedJob {
           let val = i_prot.read_bytes()?;
           f_4 = Some(val);
         },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -7778,6 +7815,7 @@ impl TSerializable for TListedJob {
       task: f_2,
       key: f_3,
       arguments: f_4,
+      queued_at_ms: f_5,
     };
     Ok(ret)
   }
@@ -7804,6 +7842,11 @@ impl TSerializable for TListedJob {
       o_prot.write_bytes(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.queued_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queuedAtMs", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7816,6 +7859,7 @@ impl Default for TListedJob {
       task: Some(Vec::new()),
       key: Some(Vec::new()),
       arguments: Some(Vec::new()),
+      queued_at_ms: Some(0),
     }
   }
 }

@@ -53,7 +53,7 @@ samples! {
     TJobStatus = TJobStatus { attempts: Some(2), ..Default::default() };
     TJobChange = TJobChange::new(true, TJobStatus::sample());
     TChangedJobs = TChangedJobs::new(3, true, "h".to_owned(), 1);
-    TListedJob = TListedJob::new(TJobStatus::sample(), b"mail".to_vec(), Vec::new(), vec![0, 255]);
+    TListedJob = TListedJob::new(TJobStatus::sample(), b"mail".to_vec(), Vec::new(), vec![0, 255], 7);
     TJobPage = TJobPage::new(vec![TListedJob::sample()], "h".to_owned(), vec!["down".to_owned()]);
     TJobs = TJobs::new(vec![TJob::default()], Vec::new(), true, false, vec!["down".to_owned()], Vec::new(), false, 7, true);
     TJobSelector = TJobSelector::new(b"mail".to_vec(), Vec::new());

@@ -98,6 +98,8 @@ export const DELAYED_PUT_TIME_ZONE = 10;
 export const DELAYED_PUT_EVERY_MS = 11;
 export const DELAYED_PUT_MESSAGE = 12;
 export const DELAYED_PUT_MATCHING = 13;
+export const DELAYED_PUT_LAST_JOB_ID = 14;
+export const DELAYED_PUT_LAST_RUN_AT_MS = 15;
 
 // TRunningJob
 export const RUNNING_JOB_PUSH_ID = 1;
@@ -407,6 +409,7 @@ export const LISTED_JOB_STATUS = 1;
 export const LISTED_JOB_TASK = 2;
 export const LISTED_JOB_KEY = 3;
 export const LISTED_JOB_ARGUMENTS = 4;
+export const LISTED_JOB_QUEUED_AT_MS = 5;
 
 // TJobPage
 export const JOB_PAGE_JOBS = 1;

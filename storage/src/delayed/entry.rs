@@ -12,6 +12,7 @@
 use bytes::{Buf, BufMut};
 
 use super::handle::Handle;
+use super::last_run::LastRun;
 use super::name::PutName;
 use super::recurrence::{Recurrence, Start};
 
@@ -27,6 +28,8 @@ pub struct DelayedPut {
     pub topic: Vec<u8>,
     pub(super) kind: Kind,
     pub(super) label: Option<Box<Label>>,
+    /// It has a row of its own, which a release does not read.
+    pub(super) last_run: Option<LastRun>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +70,12 @@ impl DelayedPut {
         self.timing().map(|timing| &timing.recurrence)
     }
 
+    /// `None` unless the put is a schedule whose last run is known.
+    #[must_use]
+    pub const fn last_run(&self) -> Option<LastRun> {
+        self.last_run
+    }
+
     pub(super) fn timing(&self) -> Option<&Timing> {
         self.label.as_ref()?.timing.as_ref()
     }
@@ -91,7 +100,7 @@ impl DelayedPut {
             _ => return None,
         };
         let label = if flags & HAS_LABEL == 0 { None } else { Some(Box::new(Label::decode(&mut entry)?)) };
-        Some(Self { handle, messages, bytes, topic: entry.to_vec(), kind, label })
+        Some(Self { handle, messages, bytes, topic: entry.to_vec(), kind, label, last_run: None })
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -203,7 +212,7 @@ mod tests {
             (Kind::Unplanned(9), Some(Timing { recurrence: cron, start: Start::At(8) })),
         ] {
             let label = Some(Box::new(Label { name: name.clone(), timing }));
-            let put = DelayedPut { handle, messages: 1, bytes: 90, topic: b"t".to_vec(), kind, label };
+            let put = DelayedPut { handle, messages: 1, bytes: 90, topic: b"t".to_vec(), kind, label, last_run: None };
             let entry = put.encode();
             assert_eq!(DelayedPut::decode(handle, &entry), Some(put));
             assert!((0..entry.len() - 1).all(|len| DelayedPut::decode(handle, &entry[..len]).is_none()));

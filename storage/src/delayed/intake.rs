@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use super::entry::{DelayedPut, Kind, Label, to_u32};
 use super::handle::Handle;
 use super::idempotency::KnownKeys;
+use super::last_run;
 use super::name::PutName;
 use super::put::{MAX_PUT_BYTES, NewPut, PutChain, Rejection, Scheduled};
 use super::recurrence::Start;
@@ -41,7 +42,8 @@ impl Intake {
         if state.totals.named > 0 {
             wanted.extend(puts.iter().filter_map(|put| put.label.as_ref()).map(|label| &label.name));
         }
-        let found = rows.named(&wanted).await?;
+        let mut found = rows.named(&wanted).await?;
+        last_run::look_up(rows, found.iter_mut().flatten()).await?;
         let names = found.into_iter().flatten().filter_map(|put| Some((put.name()?.clone(), put))).collect();
         let mut update = Update::of(state);
         update.changes.reserve(puts.len() * ROWS_PER_PUT + 1);
@@ -87,10 +89,11 @@ impl Intake {
             return Err(Rejection::Full(body.len() as u64));
         }
         let replaced = pending.map_or(0, |pending| pending.messages);
+        let last_run = pending.and_then(DelayedPut::last_run).filter(|_| is_schedule);
         if let Some(pending) = pending {
             self.update.remove(pending);
         }
-        let put = DelayedPut { handle, messages: to_u32(batch.count()), bytes: to_u32(body.len()), topic, kind, label };
+        let put = DelayedPut { handle, messages: to_u32(batch.count()), bytes: to_u32(body.len()), topic, kind, label, last_run };
         self.update.insert_new(&put, body);
         if let Some(key) = key {
             self.keys.insert(key, handle, self.now_ms, &mut self.update);

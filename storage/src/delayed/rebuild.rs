@@ -14,6 +14,7 @@ use hqueue_protocol::stored::StoredSlice;
 use super::entry::{DelayedPut, Kind, to_u32};
 use super::handle::Handle;
 use super::idempotency::{self, EXPIRY_ROW, KEY_ROW};
+use super::last_run::LAST_RUN_ROW;
 use super::name::NAME_ROW;
 use super::rows::{DUE, NEVER, REBUILD_KEY, Rows, SCHEDULE, State, Update};
 use super::stamp::{HEADER, READ_BYTES, handle_of};
@@ -35,7 +36,8 @@ pub(crate) fn entry_of_body(body: Bytes, stored: Option<Bytes>) -> Option<Bytes>
     }
     let slice = StoredSlice::from_stored(body).ok()??;
     let topic = slice.messages().next()?.ok()?.topic.to_vec();
-    Some(DelayedPut { handle, messages: slice.count, bytes, topic, kind: Kind::Absolute, label: None }.encode().into())
+    let put = DelayedPut { handle, messages: slice.count, bytes, topic, kind: Kind::Absolute, label: None, last_run: None };
+    Some(put.encode().into())
 }
 
 /// Acquires the partition and returns its state, after a rebuild if the table asks for one.
@@ -45,6 +47,8 @@ pub(super) async fn load(rows: &mut Rows, store: &dyn QueueStore) -> Result<Stat
     let rebuild = Rebuild { rows, store, old };
     rebuild.check_names().await?;
     rebuild.delete_all(SCHEDULE).await?;
+    // The write of a later run may be among the missing ones.
+    rebuild.delete_all(LAST_RUN_ROW).await?;
     rebuild.index_puts().await?;
     rebuild.remove_released().await?;
     let mut update = Update::of(rebuild.count().await?);

@@ -5,6 +5,7 @@ use hqueue_protocol::stored::StoredSlice;
 
 use super::entry::{DelayedPut, Kind, Timing, to_u32};
 use super::handle::Handle;
+use super::last_run::LastRun;
 use super::recurrence::{BadRecurrence, Recurrence};
 use super::rows::Update;
 use super::stamp::stamp;
@@ -58,7 +59,9 @@ impl Renewals {
                 (handle, Kind::Unplanned(after_ms.min(handle.due_ms - 1)))
             }
         };
-        insert_at(update, put, body, handle, kind)?;
+        // An unplanned schedule is renewed without a release.
+        let last_run = (!put.is_unplanned()).then_some(LastRun { handle: put.handle, released_ms: now_ms });
+        insert_moved(update, DelayedPut { handle, kind, last_run, ..put.clone() }, body)?;
         Some(handle)
     }
 
@@ -79,9 +82,9 @@ impl Renewals {
     }
 }
 
-/// Inserts a schedule under a new handle. Returns `None` if `body` is damaged.
-pub(super) fn insert_at(update: &mut Update, put: &DelayedPut, body: Bytes, handle: Handle, kind: Kind) -> Option<()> {
-    let body = stamp(StoredSlice::from_stored(body).ok()??.messages(), handle, put.label.as_deref()).ok()?;
-    update.insert(&DelayedPut { handle, bytes: to_u32(body.len()), kind, ..put.clone() }, body);
+/// Inserts a schedule that has got a new handle. Returns `None` if `body` is damaged.
+pub(super) fn insert_moved(update: &mut Update, put: DelayedPut, body: Bytes) -> Option<()> {
+    let body = stamp(StoredSlice::from_stored(body).ok()??.messages(), put.handle, put.label.as_deref()).ok()?;
+    update.insert(&DelayedPut { bytes: to_u32(body.len()), ..put }, body);
     Some(())
 }

@@ -7,7 +7,7 @@
 use super::entry::{DelayedPut, Kind, Timing};
 use super::handle::Handle;
 use super::recurrence::Recurrence;
-use super::renewal::insert_at;
+use super::renewal::insert_moved;
 use super::rows::{Rows, State, Update};
 use super::schedule::GROUP_BYTES;
 use crate::store::StoreError;
@@ -80,7 +80,7 @@ impl Review {
             let body = rows.bodies(std::slice::from_ref(&put)).await?.pop().ok_or_else(|| rows.damaged())?;
             update.remove(&put);
             let handle = update.next_handle(due_ms, now_ms);
-            insert_at(update, &put, body, handle, kind).ok_or_else(|| rows.damaged())?;
+            insert_moved(update, DelayedPut { handle, kind, ..put }, body).ok_or_else(|| rows.damaged())?;
         }
         self.from = rest;
         Ok(memory)

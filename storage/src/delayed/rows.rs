@@ -11,6 +11,7 @@
 //! c                     for each period of a clock: the period (8), its first sequence number (8), that of the next one (8)
 //! d position            the put's entry, which the `entry` module describes
 //! e position            the same, for schedules only
+//! f position            for a schedule that has run: the position of its last occurrence (16), the time of that release (8)
 //! h name hash (16)      position, entry
 //! k key hash (16)       content hash (8), expiry (8), position
 //! x expiry, key hash    empty
@@ -27,6 +28,7 @@ use hqueue_protocol::id::MessageId;
 
 use super::entry::DelayedPut;
 use super::handle::Handle;
+use super::last_run::LastRun;
 use super::name::{NAME_ROW, PutName};
 use super::table::{Change, DelayTable, Row, Value};
 use crate::store::StoreError;
@@ -197,6 +199,7 @@ impl Update {
         if put.recurrence().is_some() {
             state.totals.schedules += 1;
             self.changes.push(Change::put(key(SCHEDULE, put.handle), entry.clone()));
+            self.changes.extend(put.last_run.map(|run| run.row(put.handle)));
         }
         self.changes.push(Change::put(key(DUE, put.handle), entry));
     }
@@ -213,6 +216,7 @@ impl Update {
         if put.recurrence().is_some() {
             totals.schedules = totals.schedules.saturating_sub(1);
             self.changes.push(Change::delete(key(SCHEDULE, put.handle), entry_bytes));
+            self.changes.push(LastRun::deletion(put.handle));
         }
         self.changes.push(Change::delete(key(DUE, put.handle), entry_bytes));
         self.changes.push(Change::delete(key(BODY, put.handle), put.bytes as usize));
@@ -379,7 +383,7 @@ impl Rows {
     }
 }
 
-fn key(kind: u8, handle: Handle) -> Bytes {
+pub(super) fn key(kind: u8, handle: Handle) -> Bytes {
     let mut key = Vec::with_capacity(1 + POSITION_BYTES);
     key.push(kind);
     put_position(&mut key, handle);

@@ -15,6 +15,7 @@ use super::entry::{DelayedPut, Kind, to_u32};
 use super::handle::Handle;
 use super::idempotency::{self, KnownKeys, PutKey};
 use super::intake::{Intake, repeat_of};
+use super::last_run;
 use super::name::PutName;
 use super::origins::Origins;
 use super::put::{Cancellation, NewPut, PutChain, Rejection, Scheduled};
@@ -246,17 +247,21 @@ impl Schedule {
 
     /// The pending put that has this name.
     pub async fn find(&self, name: &PutName) -> Result<Option<DelayedPut>, StoreError> {
-        Ok(self.rows.named(&[name]).await?.pop().flatten())
+        let mut put = self.rows.named(&[name]).await?.pop().flatten();
+        last_run::look_up(&self.rows, put.iter_mut()).await?;
+        Ok(put)
     }
 
     /// The first `limit` puts that sort after `after`, which may belong to any partition.
     pub async fn list(&self, after: Option<Handle>, limit: usize) -> Result<Vec<DelayedPut>, StoreError> {
-        self.rows.puts(self.start_after(after), NEVER, limit).await
+        let puts = self.rows.puts(self.start_after(after), NEVER, limit).await?;
+        last_run::add_to_page(&self.rows, puts).await
     }
 
     /// Like [`list`](Self::list), for recurring puts only.
     pub async fn list_recurring(&self, after: Option<Handle>, limit: usize) -> Result<Vec<DelayedPut>, StoreError> {
-        self.rows.schedules(self.start_after(after), if self.state.totals.schedules > 0 { limit } else { 0 }).await
+        let puts = self.rows.schedules(self.start_after(after), if self.state.totals.schedules > 0 { limit } else { 0 }).await?;
+        last_run::add_to_page(&self.rows, puts).await
     }
 
     /// The messages of a pending put, in stored form and without ids.
@@ -395,7 +400,7 @@ impl Schedule {
 
     /// The first put that is left after these consecutive ones are removed.
     async fn head_without(&self, puts: &[DelayedPut]) -> Result<Handle, StoreError> {
-        let keeps_first = self.order.is_shifted() && self.list(None, 1).await?.first() != puts.first();
+        let keeps_first = self.order.is_shifted() && self.rows.puts(self.state.head, NEVER, 1).await?.first() != puts.first();
         let after = puts.last().filter(|_| !keeps_first).map(|put| put.handle);
         let start = self.upcoming.skip(self.start_after(after));
         Ok(self.rows.puts(start, NEVER, 1).await?.pop().ok_or_else(|| self.rows.damaged())?.handle)

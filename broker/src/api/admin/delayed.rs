@@ -174,6 +174,8 @@ pub(super) fn wire_put(put: DelayedPut) -> TDelayedPut {
         every_ms,
         message: None,
         matching: None,
+        last_job_i_d: put.last_run().map(|run| run.handle.to_string()),
+        last_run_at_ms: put.last_run().map(|run| run.released_ms),
         topic: Some(put.topic),
     }
 }

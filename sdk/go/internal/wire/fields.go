@@ -124,6 +124,8 @@ const (
 	DelayedPutEveryMs     = 11
 	DelayedPutMessage     = 12
 	DelayedPutMatching    = 13
+	DelayedPutLastJobID   = 14
+	DelayedPutLastRunAtMs = 15
 )
 
 // TRunningJob
@@ -493,10 +495,11 @@ const (
 
 // TListedJob
 const (
-	ListedJobStatus    = 1
-	ListedJobTask      = 2
-	ListedJobKey       = 3
-	ListedJobArguments = 4
+	ListedJobStatus     = 1
+	ListedJobTask       = 2
+	ListedJobKey        = 3
+	ListedJobArguments  = 4
+	ListedJobQueuedAtMs = 5
 )
 
 // TJobPage

@@ -284,7 +284,8 @@ impl Page<'_> {
 
     fn add(&mut self, job: Candidate, status: TJobStatus) {
         let status = TJobStatus { job_i_d: Some(job.job_id), ..status };
-        self.jobs.push(TListedJob::new(status, job.task, job.key, job.arguments));
+        let queued_at_ms = (self.state != SCHEDULED).then_some(job.id.timestamp);
+        self.jobs.push(TListedJob::new(status, job.task, job.key, job.arguments, queued_at_ms));
     }
 
     fn warn(&mut self, reason: &str) {

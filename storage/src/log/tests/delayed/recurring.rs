@@ -5,7 +5,7 @@ use hqueue_protocol::stored::Naming;
 
 use super::names::name;
 use super::*;
-use crate::delayed::{Change, Recurrence, Rejection, Start};
+use crate::delayed::{Change, Recurrence, Rejection, Row, Start};
 use crate::disk::PowerCut;
 use crate::expiry::BELIEVED_AFTER_MS;
 
@@ -31,6 +31,16 @@ impl Owner {
             std::str::from_utf8(&fields[at..at + 24]).unwrap().parse::<jiff::Timestamp>().unwrap().as_millisecond()
         };
         messages.map(|message| due(&message.fields)).collect()
+    }
+
+    /// The due time and the release time of each schedule's last run.
+    async fn last_runs(&self) -> Vec<Option<(i64, i64)>> {
+        let schedules = self.schedule.list_recurring(None, 9).await.unwrap();
+        schedules.iter().map(|put| put.last_run().map(|run| (run.handle.due_ms(), run.released_ms))).collect()
+    }
+
+    async fn last_run_rows(&self) -> Vec<Row> {
+        self.queue.store.delay_table().unwrap().scan(PARTITION, Bytes::from("f")..Bytes::from("g"), 100).await.unwrap()
     }
 
     /// Stands for a broker that knows other time zones.
@@ -61,8 +71,9 @@ async fn an_occurrence_is_released_once_and_renewed_wherever_it_is_interrupted()
             rig.cut_power(how);
             drop(owner);
             let mut owner = Owner::start(&rig).await;
-            for _ in 0..2 {
+            for due_ms in [first, first + MINUTE_MS] {
                 owner.release_due().await.unwrap();
+                assert_eq!(owner.last_runs().await, [Some((due_ms, due_ms + 1)); 2], "{how:?} after {cut} operations");
                 rig.clock.advance(MINUTE_MS);
             }
             assert_eq!(owner.texts().await, ["a", "once", "b", "a", "b"], "{how:?} after {cut} operations");
@@ -148,4 +159,47 @@ async fn a_schedule_that_cannot_be_evaluated_is_reported_and_catches_up_later() 
     assert_eq!(owner.occurrences("tokyo").await, [first, first + MINUTE_MS]);
     assert_eq!(owner.schedule.renewal_error(), None);
     assert_eq!(owner.schedule.next_due_ms(), Some(first + 5 * MINUTE_MS));
+}
+
+#[tokio::test]
+async fn the_last_run_follows_a_schedule_through_declarations_and_goes_with_it() {
+    let rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let first = owner.declare("a", EVERY_MINUTE, Start::Now).await;
+    assert_eq!(owner.last_runs().await, [None]);
+    rig.clock.advance(MINUTE_MS + 7);
+    owner.release_due().await.unwrap();
+    for recurrence in [EVERY_MINUTE, Recurrence::Every { ms: 60 * MINUTE_MS }] {
+        owner.declare("a", recurrence, Start::Now).await;
+        assert_eq!(owner.last_runs().await, [Some((first, first + 7))]);
+    }
+    assert_eq!(owner.schedule.find(&name("a", "n")).await.unwrap(), owner.schedule.list(None, 1).await.unwrap().pop());
+    assert_eq!(owner.last_run_rows().await.len(), 1);
+    owner.schedule.cancel_named(&[name("a", "n")]).await.unwrap();
+    assert_eq!(owner.last_run_rows().await, []);
+}
+
+#[tokio::test]
+async fn the_rows_that_an_older_broker_leaves_behind_neither_count_nor_hide_others() {
+    let rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let table = owner.queue.store.delay_table().unwrap();
+    for key in ["a", "b", "c", "d", "e"] {
+        owner.declare(key, EVERY_MINUTE, Start::Now).await;
+    }
+    rig.clock.advance(MINUTE_MS + 1);
+    owner.release_due().await.unwrap();
+    let before = owner.last_run_rows().await;
+    owner.schedule.cancel_named(&["b", "c", "d"].map(|key| name(key, "n"))).await.unwrap();
+    table.write(PARTITION, before.iter().cloned().map(|(key, value)| Change::put(key, value)).collect()).await.unwrap();
+    assert_eq!(owner.last_runs().await, [Some((START_MS + MINUTE_MS, START_MS + MINUTE_MS + 1)); 2]);
+
+    // Such a broker renews the schedules without changing these rows.
+    rig.clock.advance(MINUTE_MS);
+    owner.release_due().await.unwrap();
+    let mut changes: Vec<_> = before.iter().cloned().map(|(key, value)| Change::put(key, value)).collect();
+    let added = owner.last_run_rows().await.into_iter().filter(|row| !before.contains(row));
+    changes.extend(added.map(|(key, _)| Change::delete(key, 0)));
+    table.write(PARTITION, changes).await.unwrap();
+    assert_eq!(owner.last_runs().await, [None, None]);
 }

@@ -102,6 +102,8 @@ final class FieldIds {
   static final int DELAYED_PUT_EVERY_MS = 11;
   static final int DELAYED_PUT_MESSAGE = 12;
   static final int DELAYED_PUT_MATCHING = 13;
+  static final int DELAYED_PUT_LAST_JOB_ID = 14;
+  static final int DELAYED_PUT_LAST_RUN_AT_MS = 15;
 
   // TRunningJob
   static final int RUNNING_JOB_PUSH_ID = 1;
@@ -411,6 +413,7 @@ final class FieldIds {
   static final int LISTED_JOB_TASK = 2;
   static final int LISTED_JOB_KEY = 3;
   static final int LISTED_JOB_ARGUMENTS = 4;
+  static final int LISTED_JOB_QUEUED_AT_MS = 5;
 
   // TJobPage
   static final int JOB_PAGE_JOBS = 1;
