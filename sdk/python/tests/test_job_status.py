@@ -19,6 +19,8 @@ def test_the_id_does_not_change_the_shape_of_a_receipt_or_a_message() -> None:
     receipt = Receipt(3, MessageId(1700000000000, 12))
     assert receipt.job_id == "3-1700000000000-12"
     assert json.dumps(receipt) == "[3, [1700000000000, 12], false, null]"
+    assert Receipt(**receipt._asdict()) == receipt
+    assert repr(receipt).endswith("sequence=12), duplicate=False, handle=None, job_id='3-1700000000000-12')")
     message = Message("t", "v")
     before = dict(vars(message))
     assert message.job_id == "0-0-0"

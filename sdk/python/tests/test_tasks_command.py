@@ -408,15 +408,15 @@ def test_the_health_file_never_appears_if_the_worker_cannot_start(start, tmp_pat
 
 
 def test_the_log_has_a_level_and_a_line_for_each_job(start, broker, queue):
-    queue.put("alone", "")
-    queue.put("alone", "[]")
+    expected = {queue.put("alone", "").job_id: "succeeded", queue.put("alone", "[]").job_id: "was rejected"}
     worker = start("shop:tasks", "--log-level", "INFO", "--log-jobs")
     assert worker.stdout.readline().startswith("Running")
     wait_until_consumed(broker)
     worker.terminate()
     log = errors_of(worker, 0)
     assert "the worker of queue 'q' is ready" in log
-    assert sorted(re.findall(r"INFO .* task 'alone' (.*) after .* attempt 1", log)) == ["succeeded", "was rejected"]
+    runs = re.findall(r"INFO .* task 'alone' (.*) after .* attempt 1 \(job (.*)\)", log)
+    assert sorted((job_id, outcome) for outcome, job_id in runs) == sorted(expected.items())
 
 
 def test_children_end_with_their_parent(start, said, queue):

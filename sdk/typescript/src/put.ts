@@ -45,7 +45,7 @@ export interface Receipt {
   readonly id?: string | undefined;
   /** Identifies a delayed put. */
   readonly handle?: string | undefined;
-  /** The id for `Tasks.status` and `Client.jobStatus`. It is a getter that copies and JSON leave out. A job in a transaction has none. */
+  /** The id for `Tasks.status` and `Client.jobStatus`. It is in the JSON, but not in a copy. A job in a transaction has none. */
   readonly jobId?: string | undefined;
   /** When a delayed put is due. */
   readonly deliverAt?: Date | undefined;

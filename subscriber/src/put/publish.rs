@@ -1,5 +1,6 @@
 //! The options and the result of [`Queue::publish`](crate::Queue::publish).
 
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use hqueue_protocol::id::MessageId;
@@ -90,7 +91,7 @@ fn millis(duration: Duration) -> i64 {
 }
 
 /// An acknowledged [`Queue::publish`](crate::Queue::publish).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Published {
     pub partition: i16,
@@ -117,5 +118,33 @@ impl Published {
     pub fn job_id(&self) -> String {
         let stored = self.ids.first().map(|&id| JobId::Stored { partition: self.partition, id }.to_string());
         self.handle.clone().or(stored).unwrap_or_default()
+    }
+}
+
+impl fmt::Debug for Published {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { partition, ids, duplicate, handle, replaced, deliver_at_ms, partitions, forwarded } = self;
+        f.debug_struct("Published")
+            .field("partition", partition)
+            .field("ids", ids)
+            .field("duplicate", duplicate)
+            .field("handle", handle)
+            .field("replaced", replaced)
+            .field("deliver_at_ms", deliver_at_ms)
+            .field("partitions", partitions)
+            .field("forwarded", forwarded)
+            .field("job_id", &self.job_id())
+            .finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_receipt_has_the_job_id() {
+        let receipt = Published { partition: 3, ids: vec![MessageId::new(1_700_000_000_000, 12)], ..Published::default() };
+        assert!(format!("{receipt:?}").ends_with(r#"job_id: "3-1700000000000-12" }"#), "{receipt:?}");
     }
 }

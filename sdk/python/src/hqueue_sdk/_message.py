@@ -65,6 +65,10 @@ class Receipt(NamedTuple):
             return self.handle
         return _job_id.of_stored(self.partition, *self.id)
 
+    def __repr__(self) -> str:
+        shown = {**self._asdict(), "job_id": self.job_id}
+        return f"{type(self).__name__}({', '.join(f'{name}={value!r}' for name, value in shown.items())})"
+
 
 class ReplacingReceipt(Receipt):
     """Carries `replaced` in its type, because applications unpack a receipt into four values."""

@@ -138,4 +138,5 @@ def _bookkeeping() -> Iterator[None]:
         yield
     except BaseException:  # noqa: BLE001 - `send_robust` lets a receiver's SystemExit through
         with contextlib.suppress(Exception):
-            logger.exception("the bookkeeping for %r failed, which does not change the job's outcome", current_message())
+            message = current_message()
+            logger.exception("the bookkeeping for %r failed, which does not change the job's outcome (job %s)", message, message.job_id)

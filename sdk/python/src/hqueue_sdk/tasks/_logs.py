@@ -41,8 +41,8 @@ def logging_jobs(queue: str, listener: Callable[[Message], None]) -> Callable[[M
             if current_job().is_abandoned:
                 outcome = "was given up"
             seconds = time.monotonic() - started
-            text = "task %r %s after %.3f s: queue %s, partition %d, id %s, attempt %d"
-            jobs.info(text, message.topic, outcome, seconds, queue, message.partition, message.id, message.attempt)
+            text = "task %r %s after %.3f s: queue %s, partition %d, id %s, attempt %d (job %s)"
+            jobs.info(text, message.topic, outcome, seconds, queue, message.partition, message.id, message.attempt, message.job_id)
 
     return run
 

@@ -51,6 +51,11 @@ public final class PutResult {
     return handle != null ? handle : JobIds.ofStored(partition, getId());
   }
 
+  /** The same as {@link #jobId}, under the name by which JSON libraries find it. */
+  public String getJobId() {
+    return jobId();
+  }
+
   /** The result for one message of a producer's batch. */
   PutResult of(int index) {
     PutResult one = new PutResult();
@@ -79,6 +84,6 @@ public final class PutResult {
   @Override
   public String toString() {
     return "PutResult(partition " + partition + ", " + (handle == null ? "ids " + ids : "delayed as " + handle)
-        + (duplicate ? ", duplicate" : "") + (replaced ? ", replaced" : "") + ")";
+        + (duplicate ? ", duplicate" : "") + (replaced ? ", replaced" : "") + ", job " + jobId() + ")";
   }
 }

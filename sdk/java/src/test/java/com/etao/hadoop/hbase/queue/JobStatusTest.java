@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.etao.hadoop.hbase.queue.tasks.Recording;
 import com.etao.hadoop.hbase.queue.tasks.Tasks;
@@ -19,11 +20,13 @@ class JobStatusTest {
   static final TestBroker BROKER = new TestBroker();
 
   @Test
-  void theIdIsNotInTheJsonOfAReceiptOrAMessage() throws Exception {
+  void theIdIsInTheJsonOfAReceiptButNotOfAMessage() throws Exception {
     Message message = new Message("t", "v");
     PutResult receipt = BROKER.createQueue("json", 1).put(message);
     assertNull(message.jobId());
-    assertFalse(new ObjectMapper().writeValueAsString(List.of(message, receipt)).contains("jobId"));
+    assertFalse(new ObjectMapper().writeValueAsString(message).contains("jobId"));
+    assertEquals(receipt.jobId(), new ObjectMapper().valueToTree(receipt).get("jobId").asText());
+    assertTrue(receipt.toString().endsWith(", job " + receipt.jobId() + ")"), receipt.toString());
   }
 
   @Test

@@ -160,6 +160,7 @@ public final class Job {
 
   @Override
   public String toString() {
-    return "Job(" + getTask() + ", key " + key + (options.name == null ? "" : ", name " + options.name) + ")";
+    String id = jobId();
+    return "Job(" + getTask() + ", key " + key + (options.name == null ? "" : ", name " + options.name) + (id == null ? "" : ", job " + id) + ")";
   }
 }
