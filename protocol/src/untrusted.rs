@@ -6,6 +6,11 @@ use std::fmt::Write;
 /// The limit of an error's text.
 pub const MAX_ERROR_BYTES: usize = 2000;
 
+/// Separates an error from the excerpt of a webhook's response, which is its last part, and which not every caller may read.
+pub const EXCERPT_SEPARATOR: &str = "; response body: ";
+
+/// Stands for the middle of a shortened text.
+const GAP: char = '…';
 const MASK: &str = "***";
 /// The prefix of a signing secret and of a token, each with the least number of characters that follow it.
 const SECRETS: [(&str, usize); 2] = [("whsec_", 1), ("hq_", 43)];
@@ -62,13 +67,30 @@ fn is_printable(c: char) -> bool {
     !c.is_control() && !matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-fn shortened(text: &str, max_bytes: usize) -> Cow<'_, str> {
+/// Fits an error into `max_bytes` by leaving out its middle, because the start says what has failed and the end often says why.
+///
+/// Both ends get the same room, so a later cut to fewer bytes keeps both again. An excerpt is shortened apart from its error, because it
+/// could not be hidden without its separator.
+#[must_use]
+pub fn shortened(error: &str, max_bytes: usize) -> Cow<'_, str> {
+    match error.split_once(EXCERPT_SEPARATOR) {
+        Some((start, excerpt)) if error.len() > max_bytes => {
+            let Some(room) = max_bytes.checked_sub(EXCERPT_SEPARATOR.len()) else { return ends(start, max_bytes) };
+            let start = ends(start, room - excerpt.len().min(room / 2));
+            Cow::Owned(format!("{start}{EXCERPT_SEPARATOR}{}", ends(excerpt, room - start.len())))
+        }
+        _ => ends(error, max_bytes),
+    }
+}
+
+fn ends(text: &str, max_bytes: usize) -> Cow<'_, str> {
     if text.len() <= max_bytes {
         return Cow::Borrowed(text);
     }
-    let head = (0..=max_bytes / 2).rev().find_map(|end| text.get(..end)).unwrap_or_default();
-    let tail = (text.len() - max_bytes / 4..text.len()).find_map(|start| text.get(start..)).unwrap_or_default();
-    Cow::Owned(format!("{head}…{tail}"))
+    let Some(room) = max_bytes.checked_sub(GAP.len_utf8()) else { return Cow::Borrowed("") };
+    let head = (0..=room / 2).rev().find_map(|end| text.get(..end)).unwrap_or_default();
+    let tail = (text.len() - room / 2..text.len()).find_map(|start| text.get(start..)).unwrap_or_default();
+    Cow::Owned(format!("{head}{GAP}{tail}"))
 }
 
 fn mask_after(text: &str, prefix: &str, least: usize) -> String {
@@ -122,6 +144,33 @@ mod tests {
         for filler in ["é", "\0", "x"] {
             let shown = sanitized(&format!("invalid {}: expected a name", filler.repeat(100_000)), 101);
             assert!(shown.len() <= 101 && shown.starts_with("invalid ") && shown.ends_with(": expected a name"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn a_second_cut_is_like_a_single_one() {
+        for filler in ["x", "é", "€", "\u{1f980}"] {
+            let error = format!("query {} cause", filler.repeat(2000));
+            for max_bytes in 16..=300 {
+                let short = shortened(&error, max_bytes);
+                assert!((max_bytes - 7..=max_bytes).contains(&short.len()), "{short}");
+                assert!(short.starts_with("query ") && short.ends_with(" cause") && short.contains(GAP), "{short}");
+                assert_eq!(shortened(&shortened(&error, 1024), max_bytes), short);
+                assert_eq!(shortened(&short, max_bytes), short);
+            }
+        }
+    }
+
+    #[test]
+    fn no_cut_takes_an_excerpt_out_from_behind_its_separator() {
+        for (error_chars, excerpt_chars) in [(5, 200), (200, 5), (200, 200)] {
+            let error = format!("{}{EXCERPT_SEPARATOR}{}", "é".repeat(error_chars), "#".repeat(excerpt_chars));
+            for max_bytes in 0..=error.len() {
+                let short = shortened(&error, max_bytes);
+                let public = short.split(EXCERPT_SEPARATOR).next().unwrap();
+                assert!(short.len() <= max_bytes && !public.contains('#'), "{max_bytes}: {short}");
+                assert!(max_bytes < 40 || (public.starts_with('é') && public.ends_with('é') && short.ends_with('#')), "{short}");
+            }
         }
     }
 

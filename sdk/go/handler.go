@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
-	"strings"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/wire"
@@ -93,7 +92,10 @@ func verdictOf(err error) wire.Verdict {
 	if err == nil {
 		return wire.Verdict{}
 	}
-	verdict := wire.Verdict{Failure: wire.Failed, Reason: cutReason(err.Error())}
+	verdict := wire.Verdict{Failure: wire.Failed, Reason: cutReason(withCauses(err.Error(), err))}
+	if isCyclic(err, 0) {
+		return verdict
+	}
 	var rejected *RejectError
 	var busy *BusyError
 	if errors.As(err, &rejected) {
@@ -118,20 +120,16 @@ func verdictOfPanic(value any) wire.Verdict {
 	reason := fmt.Sprintf("panic: %v", value)
 	if value == nil {
 		reason = "the handler ended its goroutine"
+	} else if err, isError := value.(error); isError {
+		reason = withCauses(reason, err)
 	}
 	return wire.Verdict{Failure: wire.Failed, Reason: cutReason(reason), Trace: cutTrace(reason + "\n\n" + string(debug.Stack()))}
 }
 
 func cutReason(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), maxReasonBytes)], "?")
+	return wire.Shorten(text, maxReasonBytes, wire.ReasonGap)
 }
 
-// cutTrace keeps the start and the end.
 func cutTrace(text string) string {
-	const gap = "\n...\n"
-	if len(text) > maxTraceBytes {
-		half := (maxTraceBytes - len(gap)) / 2
-		text = text[:half] + gap + text[len(text)-half:]
-	}
-	return strings.ToValidUTF8(text, "?")
+	return wire.Shorten(text, maxTraceBytes, wire.TraceGap)
 }

@@ -4,6 +4,8 @@ use std::any::Any;
 use std::fmt::Display;
 use std::time::Duration;
 
+use crate::trace;
+
 /// Why a listener did not consume a message. Any other error type of a listener counts as [`ConsumeError::Failed`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -56,7 +58,7 @@ impl ConsumeError {
     pub(crate) fn from_listener<E: Display + 'static>(error: &E) -> Self {
         let any: &dyn Any = error;
         let boxed = || any.downcast_ref::<Box<dyn std::error::Error + Send + Sync>>()?.downcast_ref::<Self>();
-        any.downcast_ref::<Self>().or_else(boxed).cloned().unwrap_or_else(|| Self::failed(error))
+        any.downcast_ref::<Self>().or_else(boxed).cloned().unwrap_or_else(|| Self::Failed(trace::reason(error)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The causes of a listener's error, which the broker shows as the trace of the attempt.
+//! The causes of a listener's error, which the broker shows in the reason and the trace of the attempt.
 
 use std::any::Any;
 use std::error::Error;
@@ -22,17 +22,28 @@ pub(crate) fn record<E: Display + 'static>(error: &E) {
     }
 }
 
-/// A listener's error need only implement `Display`. Its sources are therefore reachable only in a box, or in the alternate format.
+/// The error's text, followed by each cause that it does not quote.
+pub(crate) fn reason<E: Display + 'static>(error: &E) -> String {
+    let text = error.to_string();
+    let Some(sources) = sources(error) else {
+        // Not every alternate format is a list of causes.
+        return Some(format!("{error:#}")).filter(|detailed| detailed.starts_with(&text)).unwrap_or(text);
+    };
+    sources.fold(text, |text, cause| if text.contains(&cause) { text } else { format!("{text}; caused by: {cause}") })
+}
+
 fn causes<E: Display + 'static>(error: &E) -> Option<String> {
-    let any: &dyn Any = error;
-    let trace = match any.downcast_ref::<Box<dyn Error + Send + Sync>>() {
-        Some(boxed) => {
-            let sources = successors(boxed.source(), |&cause| cause.source()).take(MAX_CAUSES);
-            sources.fold(boxed.to_string(), |trace, cause| format!("{trace}\ncaused by: {cause}"))
-        }
+    let trace = match sources(error) {
+        Some(sources) => sources.fold(error.to_string(), |trace, cause| format!("{trace}\ncaused by: {cause}")),
         None => format!("{error:#}"),
     };
     (trace != error.to_string()).then_some(trace)
+}
+
+/// A listener's error need only implement `Display`. Its sources are therefore reachable only in a box, or in the alternate format.
+fn sources(error: &dyn Any) -> Option<impl Iterator<Item = String>> {
+    let boxed = error.downcast_ref::<Box<dyn Error + Send + Sync>>()?;
+    Some(successors(boxed.source(), |&cause| cause.source()).take(MAX_CAUSES).map(ToString::to_string))
 }
 
 /// Keeps the start, which says what failed, and the end, which has the root cause.
@@ -62,6 +73,31 @@ mod tests {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             f.write_str(if f.alternate() { "cannot send: refused" } else { "cannot send" })
         }
+    }
+
+    #[derive(Debug)]
+    struct Cycle;
+
+    impl Display for Cycle {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("again")
+        }
+    }
+
+    impl Error for Cycle {
+        fn source(&self) -> Option<&(dyn Error + 'static)> {
+            Some(&Self)
+        }
+    }
+
+    #[test]
+    fn the_reason_has_each_cause_once() {
+        let boxed = |error: Box<dyn Error + Send + Sync>| reason(&error);
+        assert_eq!(boxed(Outer(std::io::Error::other("refused")).into()), "cannot send; caused by: refused");
+        assert_eq!(boxed(Outer(std::io::Error::other("cannot send")).into()), "cannot send");
+        assert_eq!(boxed(Outer(std::io::Error::other(Cycle)).into()), "cannot send; caused by: again");
+        assert_eq!(reason(&Report), "cannot send: refused");
+        assert_eq!(reason(&serde_json::json!([1])), "[1]");
     }
 
     #[test]

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use hqueue_protocol::generated::{TMessage, TMessageID};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredMessage, are_unknown_fields};
+use hqueue_protocol::text::shortened;
 use thrift::protocol::{TBinaryInputProtocol, TSerializable};
 
 use crate::subscription::DeadLetter;
@@ -180,7 +181,7 @@ pub fn add_failure(letter: &mut TMessage, error: &str, trace: Option<&str>) {
 }
 
 fn truncated(text: &str, max_bytes: usize) -> Vec<u8> {
-    (0..=max_bytes.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default().into()
+    shortened(text, max_bytes).as_bytes().to_vec()
 }
 
 /// A letter as a message of the dead-letter queue.
@@ -298,7 +299,8 @@ mod tests {
         let key = Key { subscriber: b"s".to_vec(), partition: 3, id };
         assert_eq!(super::key(&made), Some(key.clone()));
         let headers = made.headers.clone().unwrap();
-        assert_eq!((headers[ATTEMPTS].as_slice(), headers[ERROR].len()), (&b"17"[..], 1024));
+        assert_eq!((headers[ATTEMPTS].as_slice(), headers[ERROR].len()), (&b"17"[..], 1023));
+        assert_eq!(attempts_and_error(&made).1, format!("{0}…{0}", "é".repeat(255)));
         assert!(trace(&made).is_some());
         assert!(stored(&made, id).bytes.len() < hqueue_protocol::limits::HEADER_ROOM_BYTES);
         let again = original(made, &key);

@@ -14,7 +14,7 @@ use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
 /// Two copies of an error may have been cut at different points, but not before this one.
-const COMPARED_CHARS: usize = 60;
+const COMPARED_BYTES: usize = 60;
 /// The reason of a job that is known to have been consumed, but not to have succeeded.
 const ACKNOWLEDGED: &str = "acknowledged";
 const CANCELLED: &str = "cancelled";
@@ -187,8 +187,8 @@ impl JobOutcome {
     fn add_last_failure(&mut self, at: Moment, call: &Call) {
         self.finished = self.finished.map(|finished| finished.max(at));
         let (Some(error), Some(last)) = (&mut self.error, call.result.error()) else { return };
-        let start: String = last.chars().take(COMPARED_CHARS).collect();
-        if !error.contains(&start) && !last.contains(error.as_str()) {
+        let start = (0..=COMPARED_BYTES).rev().find_map(|end| last.get(..end)).unwrap_or_default();
+        if !error.contains(start) && !last.contains(error.as_str()) {
             error.push_str("; last error: ");
             error.push_str(last);
         }

@@ -3,10 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
+use hqueue_protocol::text::{EXCERPT_SEPARATOR as SEPARATOR, MAX_ERROR_BYTES, sanitized};
 
-/// Separates an error from the excerpt, which is always its last part. Errors travel between brokers as text.
-const SEPARATOR: &str = "; response body: ";
 const MAX_CHARS: usize = 200;
 /// Masking shorter values, such as the `1` of `?v=1`, would garble the text.
 const MIN_SECRET_BYTES: usize = 4;

@@ -6,13 +6,14 @@
 //! ```
 
 use bytes::Bytes;
+use hqueue_protocol::text::shortened;
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encoding, Field, Kind, WireError, skip};
 
 use super::GatewayError;
 use super::error::{DENIED, OVER_QUOTA};
 
-/// Characters of what HBase says that are passed on.
+/// Bytes of what HBase says that are passed on.
 const LONGEST: usize = 400;
 /// Containers around a field of the result.
 const DEPTH: usize = 2;
@@ -48,11 +49,10 @@ fn failure(body: &[u8], at: &mut usize, mut can_retry: bool) -> Result<GatewayEr
 fn in_short(message: &str) -> String {
     let lines = message.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("at "));
     let text = lines.collect::<Vec<_>>().join(" ");
-    match text.char_indices().nth(LONGEST) {
-        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
-        None if !text.is_empty() && !text.contains(' ') => format!("{text}: is this table missing, or disabled?"),
-        None => text,
+    if (1..=LONGEST).contains(&text.len()) && !text.contains(' ') {
+        return format!("{text}: is this table missing, or disabled?");
     }
+    shortened(&text, LONGEST).into_owned()
 }
 
 /// Where the value of field 0 begins, and its kind.
@@ -219,6 +219,7 @@ mod tests {
     #[test]
     fn what_hbase_says_is_short_and_has_words() {
         assert!(failed("b8:qb").0.contains("missing, or disabled"));
-        assert!(failed(&"wörds ".repeat(200)).0.chars().count() <= LONGEST + 1);
+        let long = failed(&format!("{}cause", "wörds ".repeat(200))).0;
+        assert!(long.len() <= LONGEST && long.starts_with("wörds") && long.ends_with("cause"), "{long}");
     }
 }

@@ -1,11 +1,12 @@
 //! Reads replies of `consumeMessages`. Whoever sends them is not trusted.
 
 use crate::rpc::{ConsumeMessages, Method};
+use crate::text::shortened;
 use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
 use crate::wire::{Encoding, Kind, MessageType, Protocol, WireError, header, skip};
 
-/// So much of an exception's text is kept, in characters.
+/// So much of an exception's text is kept, in bytes.
 const MAX_TEXT: usize = 400;
 /// The type of a `TApplicationException`.
 const UNKNOWN_METHOD: i32 = 1;
@@ -104,11 +105,5 @@ fn read_i32<E: Encoding>(bytes: &[u8], at: &mut usize) -> Result<i32, WireError>
 }
 
 fn shorten(text: &[u8]) -> String {
-    // A character has at most four bytes; the rest need not be looked at.
-    let text = String::from_utf8_lossy(text.get(..MAX_TEXT * 4).unwrap_or(text));
-    let mut short: String = text.chars().take(MAX_TEXT).collect();
-    if short.len() < text.len() {
-        short.push('…');
-    }
-    short
+    shortened(&String::from_utf8_lossy(text), MAX_TEXT).into_owned()
 }

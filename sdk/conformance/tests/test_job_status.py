@@ -1,5 +1,6 @@
 """A job has one id in its receipt, its handler and the log, and any process can ask for its status by that id."""
 
+import re
 import time
 from pathlib import Path
 from typing import NamedTuple
@@ -92,6 +93,18 @@ def test_the_status_passes_on_what_the_broker_knows(broker: Broker, serve: Serve
     assert "rejected d" in reach(web, enqueue(web, "mail d/reject delay=1"), "dead").error
     assert "failed e" in reach(web, enqueue(web, "slow e/fail"), "retrying").error
     assert web.call(f"status {ABSENT}")[0] == "unknown"
+
+
+def test_a_long_error_keeps_both_ends(broker: Broker, serve: Serve) -> None:
+    """Database libraries print the query first and the cause last."""
+    service = serve(broker.url, f"mail,retry-min={HOUR}").work()
+    text = f"query{'€' * 1000}cause"
+    failed = reach(service, enqueue(service, f"mail {text}/fail"), "retrying").error
+    rejected = reach(service, enqueue(service, f"mail {text}/reject"), "dead").error
+    attempts = wait("both attempts", lambda: rows if len(rows := broker.rows("attempts", "q", "tasks")) >= 2 else None)
+    letters = wait("the dead letter", lambda: broker.rows("dlq", "list", "q", "tasks"))
+    for error in [failed, rejected, *(row["error"] for row in attempts), letters[0]["last_error"]]:
+        assert re.search("query€+…€+cause$", error), error
 
 
 def test_a_failure_is_logged_with_the_id(broker: Broker, serve: Serve) -> None:

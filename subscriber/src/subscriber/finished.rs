@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use hqueue_protocol::generated::{TFinishedJobs, TPushFailure};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::text::shortened;
 
 use super::frames::Answer;
 use crate::consume_error::{BatchError, ConsumeError};
@@ -63,8 +64,7 @@ impl Failure {
             ConsumeError::Busy | ConsumeError::Unavailable(_) | ConsumeError::RetryAfter { .. } => return None,
         };
         let attempt = if *consumed == 0 { i32::try_from(first_attempt).ok()? } else { 1 };
-        let shortened = (0..=MAX_REASON_BYTES).rev().find_map(|end| reason.get(..end))?;
-        Some(Self { kind, attempt, reason: shortened.to_owned() })
+        Some(Self { kind, attempt, reason: shortened(reason, MAX_REASON_BYTES).into_owned() })
     }
 }
 
@@ -258,7 +258,7 @@ mod tests {
             assert_eq!(runs(failed), [(1, i16::from(index), 1)]);
             assert_eq!(failed.failure, Some(TPushFailure::REJECTED.0));
             assert_eq!(failed.attempt, Some(attempt));
-            assert_eq!(failed.reason, Some("€".repeat(85)));
+            assert_eq!(failed.reason, Some(format!("{0}…{0}", "€".repeat(42))));
         }
     }
 

@@ -22,7 +22,9 @@ async fn expect_trace(client: &HQueue, subscriber: &str) {
     let args = ListAttemptsArgs { queue_name: "q".into(), subscriber: subscriber.into(), query };
     let attempt = async || client.admin().call::<ListAttempts>(&args).await.ok()?.attempts?.pop();
     eventually("an attempt", || async { attempt().await.is_some() }).await;
-    assert_eq!(attempt().await.unwrap().trace.as_deref(), Some("cannot send\ncaused by: refused"));
+    let attempt = attempt().await.unwrap();
+    assert_eq!(attempt.trace.as_deref(), Some("cannot send\ncaused by: refused"));
+    assert_eq!(attempt.error.as_deref(), Some("cannot send; caused by: refused"));
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use hqueue_protocol::text::shortened;
 use tokio::time::Instant;
 
 use crate::call::Suspicion;
@@ -133,8 +134,7 @@ impl Setback {
     }
 
     pub fn set_error(&mut self, error: &str) {
-        let end = (0..=MAX_ERROR_BYTES.min(error.len())).rev().find(|at| error.is_char_boundary(*at)).unwrap_or(0);
-        self.error = error.get(..end).unwrap_or_default().into();
+        self.error = shortened(error, MAX_ERROR_BYTES).as_ref().into();
     }
 
     /// Ends the wait if it depends on this cause.

@@ -1,6 +1,7 @@
 //! Errors for JSON bodies, which name the field and show a valid body.
 
 use hqueue_json::{BalancerState, NewQueue, NewSubscriber, QueueChanges, SubscriberChanges};
+use hqueue_protocol::text::shortened;
 use serde::de::{DeserializeOwned, DeserializeSeed};
 use serde_path_to_error::{Deserializer, Track};
 
@@ -80,5 +81,5 @@ fn without_string(reason: &str) -> String {
 }
 
 fn with_example<T: Example>(detail: &str) -> Problem {
-    Problem::invalid(format_args!("{detail:.1500}; a valid body is {}", T::EXAMPLE))
+    Problem::invalid(format_args!("{}; a valid body is {}", shortened(detail, 1500), T::EXAMPLE))
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use hqueue_delivery::IdRanges;
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::text::shortened;
 
 use super::attempt::{Attempt, AttemptOutcome};
 use super::standing::InFlightCall;
@@ -255,8 +256,7 @@ impl CallResult {
 }
 
 pub(super) fn short(reason: &str) -> Box<str> {
-    let end = (0..=MAX_REASON.min(reason.len())).rev().find(|at| reason.is_char_boundary(*at)).unwrap_or_default();
-    reason.get(..end).unwrap_or_default().into()
+    shortened(reason, MAX_REASON).into()
 }
 
 #[cfg(test)]
@@ -267,7 +267,7 @@ mod tests {
     fn long_reasons_are_cut_between_characters() {
         let reason = "é".repeat(MAX_REASON);
         let CallResult::Failed(kept) = CallResult::of(&Outcome::Failed(reason)) else { panic!("it failed") };
-        assert_eq!(kept.len(), MAX_REASON);
+        assert_eq!(*kept, format!("{0}…{0}", "é".repeat(74)));
         assert_eq!(CallResult::of(&Outcome::Consumed(3)), CallResult::Consumed);
     }
 }

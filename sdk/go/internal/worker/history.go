@@ -45,11 +45,10 @@ func (job *Job) records(verdict wire.Verdict) (records []*record) {
 		records = append(records, &record{wire.FinishedJobs{JobOutcome: outcome, Runs: runsOf(consumed)}, len(consumed)})
 	}
 	if verdict.Failure == wire.Failed || verdict.Failure == wire.Rejected {
-		reason := verdict.Reason[:min(len(verdict.Reason), maxReasonBytes)]
 		outcome.Failure = verdict.Failure
 		outcome.Attempt = job.Attempt()
-		// A substring would keep the whole text of the error in memory.
-		outcome.Reason = strings.Clone(strings.ToValidUTF8(reason, ""))
+		// A short reason may be a substring, which would keep a longer text in memory.
+		outcome.Reason = strings.Clone(wire.Shorten(verdict.Reason, maxReasonBytes, wire.ReasonGap))
 		runs := []wire.Run{{First: job.current().ID, Count: 1}}
 		records = append(records, &record{wire.FinishedJobs{JobOutcome: outcome, Runs: runs}, failureWeight})
 	}

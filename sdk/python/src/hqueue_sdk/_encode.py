@@ -56,11 +56,6 @@ def text(field: int, argument: str, value: str | None) -> bytes:
     return string(field, value.encode())
 
 
-def shortened(value: str, max_bytes: int) -> str:
-    """Returns the longest start of the text that takes at most `max_bytes` as valid UTF-8."""
-    return value.encode(errors="replace")[:max_bytes].decode(errors="ignore")
-
-
 def nested(field: int, *fields: bytes) -> bytes:
     return b"".join((_field(STRUCT, field), *fields, STOP))
 

@@ -12,7 +12,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from . import _decode, _encode, _finished, _job, _runtime, _sentry, _trace
+from . import _decode, _encode, _finished, _job, _reason, _runtime, _sentry, _trace
 from ._encode import I32, I64, STOP
 from ._errors import Busy, FailedAt, Reject
 from ._fields import (
@@ -275,9 +275,7 @@ class Push:
             self.consumed += error.index
             error, is_located = error.error, True
         self._is_failure_located = is_located
-        text = ""
-        with contextlib.suppress(Exception):
-            text = str(error)
+        text = _reason.message_of(error)
         if isinstance(error, Busy):
             self._failure, self._reason, self._retry_after_ms = _BUSY, text, error._retry_after_ms
             return
@@ -285,9 +283,13 @@ class Push:
         self._stack_trace = _trace.of(error if getattr(error, "__traceback__", None) else raised)
         # A batch that is rejected without an index fails instead, so that no innocent message becomes a dead letter.
         if isinstance(error, Reject) and is_located:
-            self._failure, self._reason = _REJECTED, text
+            self._failure = _REJECTED
+            self._reason = _reason.with_inner(text, error)
         else:
-            self._failure, self._reason = _FAILED, f"{type(error).__name__}: {text}".removesuffix(": ")
+            self._failure = _FAILED
+            self._reason = _reason.of(error)
+        if raised is not error:
+            self._reason = _reason.with_inner(self._reason, raised)
         run_logged(functools.partial(self._log_failure, error))
 
     def _acknowledge_failure(self, failure: AcknowledgedFailure) -> None:
@@ -316,7 +318,7 @@ class Push:
         if self.is_given_back or self._is_failure_acknowledged:
             fields += _encode.number(PUSH_RESULT_KEPT, I32, 0)
         if self._is_failure_acknowledged or (consumed < self.end and not self.is_given_back):
-            reason = _encode.shortened(self._reason, _MAX_REASON_BYTES)
+            reason = _reason.shortened(self._reason, _MAX_REASON_BYTES)
             fields += (
                 _encode.number(PUSH_RESULT_FAILURE, I32, self._failure)
                 + _encode.string(PUSH_RESULT_REASON, reason or None)

@@ -2,6 +2,8 @@
 
 import traceback
 
+from . import _reason
+
 _MAX_BYTES = 4096
 """The most that a broker keeps."""
 _GAP = "\n...\n"
@@ -16,8 +18,4 @@ def of(error: BaseException) -> str | None:
 
 def shortened(trace: str) -> str:
     """Keeps the start and the end of a long trace, which have the first cause and the error itself."""
-    data = trace.encode(errors="backslashreplace")
-    if len(data) <= _MAX_BYTES:
-        return data.decode()
-    half = (_MAX_BYTES - len(_GAP)) // 2
-    return data[:half].decode(errors="ignore") + _GAP + data[-half:].decode(errors="ignore")
+    return _reason.shortened(trace, _MAX_BYTES, _GAP, errors="backslashreplace")

@@ -41,10 +41,26 @@ def create(settings):
         while is_held and not self.backend.client.exists("released"):
             time.sleep(0.1)
 
+    def save():
+        try:
+            try:
+                {}["unrelated"]
+            except KeyError:
+                raise ConnectionRefusedError("port 5432")  # A mere context is no cause.
+        except OSError as error:
+            raise RuntimeError("cannot save") from error
+
     @task
     def end(self, how):
         if how == "raise":
             raise KeyError("vat")
+        if how.startswith("wrap"):
+            try:
+                save()
+            except RuntimeError as error:
+                if how == "wrap":
+                    raise
+                raise self.retry(["return"], exc=error, countdown=0)
         if how == "ignore":
             raise Ignore
         if how == "retry" and not self.request.retries:

@@ -47,6 +47,17 @@ def test_failures_are_shown_without_a_retry_or_a_dead_letter(shop, pool):
     assert Counter((each["topic"], each["error"]) for each in failed_attempts(shop)) == {("end", RAISED[2]): 20, ("end", retried[2]): 1}
 
 
+@pools("prefork", "threads")
+def test_a_failure_is_shown_with_its_cause(shop, pool):
+    shop.settings["broker_transport_options"] = {"partitions": 1}
+    for how in ["wrap", "wrap and retry"]:
+        shop.app.tasks["end"].delay(how)
+    shop.worker(pool)
+    reason = "RuntimeError: cannot save; caused by: ConnectionRefusedError: port 5432"
+    wait(lambda: [each["failed"] for each in shop.subscription().get("tasks", []) if each["topic"] == "end"] == [2])
+    assert [error for _, _, error in states(shop)[:2]] == [reason, f"{reason} (Celery has sent a retry)"]
+
+
 def test_a_failure_in_a_shared_push_is_blamed_on_its_own_job(shop):
     """A plain listener is quick enough to get large pushes."""
     ran = []

@@ -7,50 +7,78 @@ import { BUSY, FAILED, type Failure, REJECTED } from "./push";
 /** The broker keeps no more than these. */
 const MAX_REASON_BYTES = 1024;
 const MAX_TRACE_BYTES = 4096;
-const GAP = "\n...\n";
-/** Ends a chain of causes that is a cycle. */
-const MAX_CAUSES = 8;
+const REASON_GAP = "…";
+const TRACE_GAP = "\n...\n";
+/** More would not fit into a reason. */
+const MAX_ERRORS = 16;
 
 export function failureOf(thrown: unknown): Failure {
   if (thrown instanceof Busy)
-    return { kind: BUSY, reason: head(describe(thrown.message), MAX_REASON_BYTES), retryAfterMs: thrown.retryAfterMs };
+    return { kind: BUSY, reason: shortened(describe(thrown.message), MAX_REASON_BYTES), retryAfterMs: thrown.retryAfterMs };
   const isRejected = thrown instanceof Reject;
-  const reason = head(describe(isRejected ? thrown.message : thrown), MAX_REASON_BYTES);
-  return { kind: isRejected ? REJECTED : FAILED, reason, trace: shorten(traceOf(thrown)) };
+  const errors = [...collect(thrown, new Set())];
+  const reason = errors.slice(1).reduce(withCause, describe(isRejected ? thrown.message : thrown));
+  return {
+    kind: isRejected ? REJECTED : FAILED,
+    reason: shortened(reason, MAX_REASON_BYTES),
+    trace: shortened(traceOf(errors), MAX_TRACE_BYTES, TRACE_GAP),
+  };
 }
 
-/** The stacks of the error and its causes. An error's other properties are left out, because they often hold requests with credentials. */
-function traceOf(thrown: unknown): string {
-  const stacks: string[] = [];
+/** Adds the error, the members of an `AggregateError`, and the causes of each. */
+function collect(error: unknown, found: Set<unknown>): Set<unknown> {
+  if (error === undefined || found.has(error) || found.size === MAX_ERRORS) return found;
+  found.add(error);
+  for (const member of attempt(() => membersOf(error)) ?? []) collect(member, found);
+  const cause = attempt(() => (error as Error).cause);
+  return collect(cause, found);
+}
+
+/** The name also identifies an error from another realm, as under Jest. */
+function membersOf(error: unknown): unknown[] {
+  const isAggregate = error instanceof AggregateError || (error as Error).name === "AggregateError";
+  return isAggregate ? Array.prototype.slice.call((error as AggregateError).errors, 0, MAX_ERRORS) : [];
+}
+
+/** Appends an inner error, unless the text quotes it already. Of an object that is no error, only the message is safe to show. */
+function withCause(text: string, inner: unknown): string {
+  const name = textOf(inner, "name");
+  const message = typeof inner === "string" ? inner : textOf(inner, "message");
+  if (text.includes(message || name)) return text;
+  return `${text && `${text}; `}caused by: ${[name, message].filter(Boolean).join(": ")}`;
+}
+
+/** The stacks of the errors. Their other properties are left out, because they often hold requests with credentials. */
+function traceOf(errors: unknown[]): string {
+  const stacks = errors.map((error) => textOf(error, "stack") || attempt(() => inspect(error, { depth: 0 })));
+  return stacks.filter(Boolean).join("\nCaused by: ");
+}
+
+function textOf(error: unknown, property: "name" | "message" | "stack"): string {
+  const value = attempt(() => (error as Error)[property]);
+  return typeof value === "string" ? value : "";
+}
+
+/** A thrown value may be null, or have getters that throw. */
+function attempt<T>(read: () => T): T | undefined {
   try {
-    for (let error = thrown; error !== undefined && stacks.length < MAX_CAUSES; error = (error as Error | null)?.cause) {
-      const stack = (error as Error | null)?.stack;
-      stacks.push(typeof stack === "string" ? stack : inspect(error, { depth: 0 }));
-    }
+    return read();
   } catch {
-    // A getter of the thrown value has failed. The stacks so far are still useful.
+    return undefined;
   }
-  return stacks.join("\nCaused by: ");
 }
 
 function isContinuation(byte: number | undefined): boolean {
   return ((byte ?? 0) & 0xc0) === 0x80;
 }
 
-/** Cuts a text to valid UTF-8 of at most this size. */
-export function head(text: string, maxBytes: number): string {
+/** Fits a text into this much valid UTF-8. It keeps the start, which says what has failed, and the end, which often says why. */
+export function shortened(text: string, maxBytes: number, gap = REASON_GAP): string {
   const bytes = Buffer.from(text);
-  let end = Math.min(maxBytes, bytes.length);
-  while (isContinuation(bytes[end])) end -= 1;
-  return bytes.toString("utf8", 0, end);
-}
-
-/** Keeps the start and the end. */
-function shorten(trace: string): string {
-  const bytes = Buffer.from(trace);
-  if (bytes.length <= MAX_TRACE_BYTES) return trace;
-  const half = Math.floor((MAX_TRACE_BYTES - GAP.length) / 2);
-  let start = bytes.length - half;
-  while (isContinuation(bytes[start])) start += 1;
-  return head(trace, half) + GAP + bytes.toString("utf8", start);
+  if (bytes.length <= maxBytes) return bytes.toString();
+  let headEnd = Math.floor((maxBytes - Buffer.byteLength(gap)) / 2);
+  let tailStart = bytes.length - headEnd;
+  while (isContinuation(bytes[headEnd])) headEnd -= 1;
+  while (isContinuation(bytes[tailStart])) tailStart += 1;
+  return bytes.toString("utf8", 0, headEnd) + gap + bytes.toString("utf8", tailStart);
 }

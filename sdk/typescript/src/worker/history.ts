@@ -3,7 +3,7 @@
 import * as F from "../fields";
 import { storedJobId } from "../job-id";
 import { Writer } from "../wire/writer";
-import { head } from "./failure";
+import { shortened } from "./failure";
 import { attemptAt, BUSY, type Push, type Result } from "./push";
 
 // These limits are from "Reporting finished jobs" in docs/protocol.md.
@@ -35,7 +35,7 @@ export function outcomesOf(push: Push, from: number, { consumed, failure }: Resu
   const end = from + consumed;
   if (consumed > 0) outcomes.push({ partition, epoch, runs: runsOf(push, from, end), weight: consumed });
   if (failure && failure.kind !== BUSY) {
-    const summary = { kind: failure.kind, attempt: attemptAt(attempt, end), reason: head(failure.reason, MAX_REASON_BYTES) };
+    const summary = { kind: failure.kind, attempt: attemptAt(attempt, end), reason: shortened(failure.reason, MAX_REASON_BYTES) };
     outcomes.push({ partition, epoch, runs: runsOf(push, end, end + 1), weight: FAILURE_WEIGHT, failure: summary });
   }
   return outcomes;

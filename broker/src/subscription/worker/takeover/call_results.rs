@@ -12,6 +12,7 @@ use std::time::Duration;
 use hqueue_coordination::MAX_PAYLOAD_BYTES;
 use hqueue_delivery::{CallId, Failure, Finished, IdRun, Proof, Reply};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::text::shortened;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -19,7 +20,7 @@ use crate::subscription::report::Attempt;
 use crate::subscription::worker::state::WorkerState;
 
 /// As much of an error as the list of attempts shows.
-const MAX_ERROR_CHARS: usize = 300;
+const MAX_ERROR_BYTES: usize = 300;
 
 /// The calls that were in flight on this broker at a handover.
 #[derive(Debug)]
@@ -88,7 +89,7 @@ impl CallResults {
             timestamp = id.timestamp;
         }
         let attempt = if matches!(end, End::Failed { .. }) { attempts.saturating_add(1) } else { 0 };
-        self.calls.push(CallEnd { runs, attempt, end, error: error.chars().take(MAX_ERROR_CHARS).collect() });
+        self.calls.push(CallEnd { runs, attempt, end, error: shortened(error, MAX_ERROR_BYTES).into_owned() });
     }
 
     /// The last results are left out if the node cannot hold them, so their messages are sent again.

@@ -1,14 +1,20 @@
 """Learns how a task has ended. Celery acknowledges a failure like a success, and sends its signals only in the process that ran the task."""
 
-import contextlib
+import re
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from billiard.einfo import ExceptionWithTraceback
 from celery.exceptions import Ignore, Reject, Retry, Terminated
 
+from .. import _reason
 from .._push import AcknowledgedFailure
+
+_CAUSE = "The above exception was the direct cause of the following exception:"
+_CONTEXT = "During handling of the above exception, another exception occurred:"
+_LINK = re.compile(f"\n\n({_CAUSE}|{_CONTEXT})\n\n")
+_PRINTED_ERROR = re.compile(r"(?:Traceback .*\n(?:  .*\n)*)?(?:[\w<>]+\.)*(?P<name>\w+)(?:: (?P<message>(?s:.*)))?")
 
 
 def watch(request: Any, note_success: Callable[[], None], note_failure: Callable[[AcknowledgedFailure], None]) -> None:
@@ -25,7 +31,7 @@ def watch(request: Any, note_success: Callable[[], None], note_failure: Callable
         return request_class.on_success(weak(), result, *args, **kwargs)
 
     def on_failure(exc_info: Any, *args: object, **kwargs: object) -> object:
-        if reason := _reason(exc_info.exception):
+        if reason := _reason_of(exc_info.exception, exc_info.traceback or ""):
             note_failure(AcknowledgedFailure(reason, exc_info.traceback))
         return request_class.on_failure(weak(), exc_info, *args, **kwargs)
 
@@ -39,15 +45,28 @@ def watch(request: Any, note_success: Callable[[], None], note_failure: Callable
     request.on_timeout = on_timeout
 
 
-def _reason(error: Any) -> str | None:
+def _reason_of(error: Any, trace: str) -> str | None:
     """Returns None for the exceptions that only tell Celery what to do next."""
     if isinstance(error, ExceptionWithTraceback):
-        return _reason(error.exc)
+        return _reason_of(error.exc, trace)
     if isinstance(error, Retry):
-        cause = _reason(error.exc)
+        cause = _reason_of(error.exc, trace)
         return cause and f"{cause} (Celery has sent a retry)"
     if error is None or isinstance(error, Ignore | Reject | Terminated):
         return None
-    with contextlib.suppress(Exception):
-        return f"{type(error).__name__}: {error}".removesuffix(": ")
-    return type(error).__name__
+    return _reason.with_causes(_reason.of(error), _printed_causes(type(error).__name__, trace))
+
+
+def _printed_causes(name: str, trace: str) -> Iterator[tuple[str, str]]:
+    """Reads the causes of the error with this type from a trace, because an error loses them on its way from the task's process."""
+    # From the end, the parts alternate between an error and its link to the next.
+    parts = _LINK.split(trace.rstrip())[::-1]
+    is_inside = False
+    for printed, link in zip(parts[::2], [None, *parts[1::2]], strict=True):
+        error = _PRINTED_ERROR.fullmatch(printed)
+        if is_inside:
+            if link != _CAUSE or error is None:
+                return
+            yield error["name"], error["message"] or ""
+        elif error is not None and error["name"] == name:
+            is_inside = True

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable
 
+from .. import _reason
 from .._errors import Busy, Reject
 from .._job import current_job
 from .._message import Message
@@ -35,4 +36,4 @@ def limit_attempts(run: Callable[[Message], None], message: Message, policy: Pol
     except BaseException as error:
         if message.attempt < policy.attempts:
             raise
-        raise Reject(f"{type(error).__name__}: {error}".removesuffix(": ")) from error
+        raise Reject(_reason.of(error)) from error

@@ -33,12 +33,7 @@ final class FinishedJobs implements Encoder.Fields {
     Failure(int kind, int attempt, String reason) {
       this.kind = kind;
       this.attempt = attempt;
-      byte[] text = reason.getBytes(UTF_8);
-      int end = Math.min(text.length, MAX_REASON_BYTES);
-      while (end < text.length && StackTrace.isInsideCharacter(text[end])) {
-        end--;
-      }
-      this.reason = Arrays.copyOf(text, end);
+      this.reason = Reasons.shorten(reason, MAX_REASON_BYTES).getBytes(UTF_8);
     }
   }
 

@@ -22,7 +22,7 @@ final class Push {
   private static final int FAILED = 1;
   private static final int BUSY = 2;
   private static final int REJECTED = 3;
-  private static final int MAX_REASON_CHARS = 1024;
+  private static final int MAX_REASON_BYTES = 1024;
   /** Keeps the retry of a hung job from spinning, and lets another process get it soon. */
   private static final int HUNG_RETRY_AFTER_MS = 1000;
   /** Jobs that are quicker than this share a result, because sending one would cost more than running them. */
@@ -253,16 +253,17 @@ final class Push {
   void fail(Throwable error) {
     failure = error instanceof BusyException ? BUSY : error instanceof RejectException ? REJECTED : FAILED;
     retryAfterMs = failure == BUSY ? ((BusyException) error).retryAfterMs : null;
+    reason = error.getClass().getName();
     trace = null;
     try {
       String text = String.valueOf(failure == FAILED ? error.toString() : error.getMessage());
-      reason = text.substring(0, Math.min(text.length(), MAX_REASON_CHARS));
+      reason = Reasons.shorten(failure == BUSY ? text : Reasons.withCauses(text, error), MAX_REASON_BYTES);
       trace = failure == BUSY ? null : StackTrace.of(error);
       if (failure != BUSY && !(job.isAbandoned && error instanceof InterruptedException)) {
         logFailure(error);
       }
     } catch (RuntimeException | Error unprintable) {
-      reason = error.getClass().getName();
+      // The push must be answered anyway, with as much as could be read of the error.
     }
   }
 

@@ -1,7 +1,5 @@
 package com.etao.hadoop.hbase.queue;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.io.PrintWriter;
 import java.io.StringWriter;
 
@@ -17,22 +15,6 @@ final class StackTrace {
   static String of(Throwable error) {
     StringWriter text = new StringWriter();
     error.printStackTrace(new PrintWriter(text));
-    byte[] bytes = text.toString().getBytes(UTF_8);
-    if (bytes.length <= MAX_BYTES) {
-      return text.toString();
-    }
-    int headEnd = (MAX_BYTES - GAP.length()) / 2;
-    int tailStart = bytes.length - headEnd;
-    while (isInsideCharacter(bytes[headEnd])) {
-      headEnd--;
-    }
-    while (isInsideCharacter(bytes[tailStart])) {
-      tailStart++;
-    }
-    return new String(bytes, 0, headEnd, UTF_8) + GAP + new String(bytes, tailStart, bytes.length - tailStart, UTF_8);
-  }
-
-  static boolean isInsideCharacter(byte utf8) {
-    return (utf8 & 0xc0) == 0x80;
+    return Reasons.shorten(text.toString(), MAX_BYTES, GAP);
   }
 }

@@ -36,6 +36,36 @@ class DiagnosticsTest {
   }
 
   @Test
+  void theReasonHasEachCauseOnce() {
+    Throwable refused = new IOException("refused");
+    Throwable quoting = new IllegalStateException(refused);
+    assertEquals("cannot save; caused by: " + quoting, Reasons.withCauses("cannot save", new Exception("cannot save", quoting)));
+    assertEquals("it was refused", Reasons.withCauses("it was refused", new Exception(refused)));
+    assertEquals("failed; caused by: java.io.IOException", Reasons.withCauses("failed", new Exception(new IOException())));
+    Throwable first = new Exception("first");
+    first.initCause(new Exception("second", first));
+    assertEquals("first; caused by: java.lang.Exception: second", Reasons.withCauses("first", first));
+  }
+
+  @Test
+  void aLongReasonKeepsBothEndsDespiteAnUnprintableCause() throws Exception {
+    Exception unprintable = new Exception() {
+      @Override
+      public String getMessage() {
+        throw new IllegalStateException();
+      }
+    };
+    Queue queue = BROKER.createQueue("reasons", 1);
+    queue.subscribe(new Subscription("s"), message -> {
+      throw new RejectException("query" + "\ud83d\ude00".repeat(2000), new IOException("refused", unprintable));
+    });
+    String jobId = queue.put(message("a")).jobId();
+    await(() -> queue.getJobStatus(jobId, "s").getError() != null);
+    String error = queue.getJobStatus(jobId, "s").getError();
+    assertTrue(error.matches("rejected: query\\x{1f600}+\u2026\\x{1f600}+; caused by: java.io.IOException: refused"), error);
+  }
+
+  @Test
   void theBrokerGetsTheTraceOfAFailureAndOfARejection() throws Exception {
     Queue queue = BROKER.createQueue("traces", 1);
     queue.subscribe(new Subscription("s").setOption("retry-min", "10ms"), message -> {
