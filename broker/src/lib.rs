@@ -39,6 +39,10 @@ mod trace;
 mod webhook;
 mod wire;
 
+#[doc(hidden)]
+pub use api::DeletionPreview;
+#[doc(hidden)]
+pub use catalog::letter_format::is_set_aside;
 pub use hqueue_hbase::store::HBaseOptions;
 pub use hqueue_metadata::{OptionError, SubscriptionConfig, SubscriptionOptions};
 pub use hqueue_security::Security;
@@ -55,4 +59,6 @@ pub use options::{
 pub use problem::older as older_brokers;
 pub use startup::Broker;
 pub use startup::StartError;
+#[doc(hidden)]
+pub use subscription::is_for_workers;
 pub use subscription::{NotForwarded, WebhookForwarder};

@@ -2,11 +2,15 @@
 
 use std::fmt::Display;
 use std::io::{self, BufRead, IsTerminal, Write};
+use std::time::Duration;
 
 use clap::Args;
 
 use crate::failure::Failure;
 use crate::stderr::say;
+
+/// Someone is waiting for the question, so it is asked with what could be counted in this time.
+pub(crate) const COUNT_TIME: Duration = Duration::from_secs(5);
 
 /// Tells a user at a terminal what a command has done. Scripts get the exit code alone.
 pub(crate) fn done(what: impl Display) {

@@ -133,7 +133,7 @@ fn failures_have_their_topic_and_trace() {
 
     let count = |query: &str| http.send("GET", &format!("queues/q/subscribers/s/dead-letter-count{query}"), "");
     for (query, expected) in [("", 2), ("?topic=sms", 1), ("?key=mail&error=route&from=-1h", 1), ("?error=Traceback", 0)] {
-        assert_eq!(count(query).ok(), json!({"count": expected, "exact": true}), "{query}");
+        assert_eq!(count(query).ok(), json!({"count": expected, "exact": true, "set_aside": 0}), "{query}");
     }
     let letters = http.get("queues/q/subscribers/s/dead-letters?topic=sms")["dead_letters"].clone();
     assert_eq!(letters.as_array().unwrap().len(), 1, "{letters}");
@@ -163,4 +163,22 @@ fn arguments_are_cut_and_need_the_consume_grant() {
         let hidden = run("viewer", line).json();
         assert_eq!((text(&hidden["waiting"][0]["topic"]), hidden["waiting"][0].get("arguments")), ("t", None));
     }
+}
+
+#[test]
+fn the_jobs_that_a_redrive_or_a_deletion_would_run_are_counted_over_http() {
+    let broker = start();
+    broker.run(&["add_subscriber", "q", "tasks", "--ordering", "key"]).text();
+    for task in ["news", "news", "mail"] {
+        broker.run(&["put", "q", "--task", task, "{}"]).text();
+    }
+    broker.run(&["skip", "q", "tasks", "--task", "news", "--yes"]).text();
+    let http = Http::new(&broker);
+    let get = |path: &str| http.get(&format!("queues/q/subscribers/{path}"));
+    let expected = json!({"unfinished": 1, "repeated": 2, "exact": true});
+    wait("the skipped jobs are finished", PATIENCE, || get("tasks/deletion-preview") == expected);
+    assert_eq!(get("tasks/dead-letter-count"), json!({"count": 2, "exact": true, "set_aside": 2}));
+    assert_eq!(get("tasks/dead-letter-count?task=mail"), json!({"count": 0, "exact": true, "set_aside": 0}));
+    assert_eq!(get("s/deletion-preview"), json!({"unfinished": 3, "exact": true}));
+    http.send("GET", "queues/q/subscribers/nobody/deletion-preview", "").problem(404, "nobody");
 }

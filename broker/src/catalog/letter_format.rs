@@ -16,6 +16,7 @@
 
 use std::collections::BTreeMap;
 
+use hqueue_delivery::SKIPPED;
 use hqueue_protocol::generated::{TMessage, TMessageID};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredMessage, are_unknown_fields};
@@ -117,7 +118,7 @@ pub fn removed_by(message: &StoredMessage<'_>) -> Option<MessageId> {
 pub enum Removal {
     Accepted,
     Dropped,
-    /// It was pending, and its job was cancelled.
+    /// Its job was cancelled during a retry, or after a crash or a replay had made it unfinished again.
     Cancelled,
     /// A later letter of the same message has taken its place.
     Replaced,
@@ -162,6 +163,12 @@ pub fn attempts_and_error(letter: &TMessage) -> (u32, String) {
         |name: &str| letter.headers.as_ref().and_then(|headers| headers.get(name)).map(Vec::as_slice).unwrap_or_default();
     let attempts = std::str::from_utf8(header(ATTEMPTS)).ok().and_then(|n| n.parse().ok()).unwrap_or_default();
     (attempts, String::from_utf8_lossy(header(ERROR)).into_owned())
+}
+
+/// Whether the letter with this error was made on purpose, by `skip`.
+#[must_use]
+pub fn is_set_aside(error: &str) -> bool {
+    error == SKIPPED
 }
 
 /// The stack trace of a letter's last failure.

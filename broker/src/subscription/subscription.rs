@@ -33,8 +33,9 @@ const RECORD_DELAY: Duration = Duration::from_secs(3);
 pub const TASK_SUBSCRIBER: &str = "tasks";
 
 /// Whether task or Celery workers use this subscriber. They would create it at the earliest message.
-pub fn is_for_workers(name: &str, record: &SubscriptionRecord) -> bool {
-    [TASK_SUBSCRIBER, Reporter::CELERY_SUBSCRIBER].contains(&name) && record.addresses.is_empty()
+#[must_use]
+pub fn is_for_workers(name: &str, addresses: &[String]) -> bool {
+    [TASK_SUBSCRIBER, Reporter::CELERY_SUBSCRIBER].contains(&name) && addresses.is_empty()
 }
 
 #[derive(Debug)]

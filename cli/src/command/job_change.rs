@@ -12,7 +12,7 @@ use hqueue_protocol::rpc::{
 };
 
 use super::job::write_status;
-use super::selector::{SelectorFlags, counted};
+use super::selector::{SelectorFlags, counted, including_set_aside};
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -200,11 +200,8 @@ impl Total {
     }
 
     fn describe(&self, selector: &JobSelector) -> String {
-        let jobs = format!("{} {selector}", counted(self.jobs, self.is_exact, "job"));
-        match self.set_aside {
-            Some(count @ 1..) => format!("{jobs} (including {count} that an operator had set aside on purpose)"),
-            _ => jobs,
-        }
+        let set_aside = including_set_aside(self.set_aside.unwrap_or_default(), true);
+        format!("{} {selector}{set_aside}", counted(self.jobs, self.is_exact, "job"))
     }
 }
 

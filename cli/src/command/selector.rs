@@ -36,6 +36,17 @@ pub(super) fn counted(count: i64, is_exact: bool, noun: &str) -> String {
     format!("{bound}{count} {noun}{plural}")
 }
 
+/// What a question adds about the selected dead letters that `skip` has made. It is empty if there are certainly none.
+pub(super) fn including_set_aside(count: i64, is_exact: bool) -> String {
+    let amount = match (count, is_exact) {
+        (0, true) => return String::new(),
+        (0, false) => "any".to_owned(),
+        (_, true) => count.to_string(),
+        (_, false) => format!("at least {count}"),
+    };
+    format!(" (including {amount} that an operator had set aside on purpose)")
+}
+
 pub(super) fn unsupported() -> Failure {
     Failure::failed("the broker does not support this selection of jobs by topic or key; upgrade it")
 }

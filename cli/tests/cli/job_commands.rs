@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::support::{Broker, Done, PATIENCE, hqueue, run};
+use crate::support::{Broker, Done, PATIENCE, hqueue, nobody, run};
 
 fn start() -> Broker {
     let broker = Broker::start();
@@ -68,7 +68,7 @@ fn a_selection_is_counted_and_confirmed_before_it_is_cancelled() {
 }
 
 #[test]
-fn a_retry_says_how_many_jobs_were_set_aside() {
+fn a_retry_and_a_redrive_say_how_many_jobs_were_set_aside() {
     let broker = start();
     let jobs = ["ann", "bob", "eve"].map(|key| put(&broker, &format!("--task news --key {key}")));
     broker.run(&words("skip q tasks --task news --yes"));
@@ -77,6 +77,13 @@ fn a_retry_says_how_many_jobs_were_set_aside() {
         assert!(Instant::now() < deadline, "the dead letters were not stored");
         std::thread::sleep(Duration::from_millis(10));
     }
+    let two_ids = format!(" {} {}", jobs[0], jobs[1]);
+    for (selection, count) in [("", 3), (" --key bob", 1), (&two_ids, 2)] {
+        let question = broker.try_run(&words(&format!("dlq redrive q tasks{selection}")));
+        assert_fails(&question, 2, &format!("of queue q (including {count} that an operator had set aside on purpose);"));
+    }
+    assert_fails(&broker.try_run(&words("dlq redrive q tasks --key nobody")), 2, "of queue q; pass --yes");
+    assert_fails(&broker.try_run(&words("dlq drop q tasks")), 2, "of queue q; pass --yes");
     assert_fails(&broker.try_run(&["cancel", "q", &jobs[0]]), 1, "it is dead");
     assert!(broker.run(&["retry", "q", &jobs[0]]).starts_with("queued\n"));
 
@@ -87,6 +94,29 @@ fn a_retry_says_how_many_jobs_were_set_aside() {
     );
     assert_eq!(broker.json(&words("retry q --task news --yes")), json!({"jobs": 2, "exact": true, "set_aside": 2}));
     assert_eq!(jobs.each_ref().map(|job| state(&broker, job)), ["queued"; 3]);
+}
+
+#[test]
+fn deleting_the_subscriber_of_workers_says_how_many_jobs_would_run_again() {
+    let broker = start();
+    put(&broker, "--task news");
+    put(&broker, "--task news");
+    broker.run(&words("seek q tasks latest"));
+    put(&broker, "--task mail");
+    let question = broker.try_run(&words("delete_subscriber q tasks"));
+    assert_fails(&question, 2, "and 2 finished jobs (succeeded, cancelled or dead) would run again");
+    assert_fails(&question, 2, "`hqueue cancel q --task TASK`");
+
+    broker.run(&words("add_subscriber q mailer"));
+    assert_fails(&broker.try_run(&words("delete_subscriber q mailer")), 2, "its checkpoints; pass --yes");
+    assert_eq!(broker.run(&words("delete_subscriber q tasks --yes")), "");
+}
+
+#[test]
+fn the_questions_warn_even_if_nothing_can_be_counted() {
+    let ask = |line: &str| run(&mut hqueue(&words(&format!("{line} --connect {}", nobody()))), b"");
+    assert_fails(&ask("delete_subscriber q celery"), 2, "all stored finished jobs");
+    assert_fails(&ask("dlq redrive q tasks"), 2, "including any that an operator had set aside");
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl SubscriptionAdmin {
         let _memory = added?;
         self.settle(&queue, &name).await;
         if spec.start_position.is_none()
-            && is_for_workers(&name, &record)
+            && is_for_workers(&name, &record.addresses)
             && let Err(refusal) = earlier_jobs::note(&self.broker, &queue, &name, &record.partitions).await
         {
             tracing::warn!(queue = %queue.name, subscriber = name, "cannot tell whether it starts after stored jobs: {refusal}");

@@ -1,5 +1,6 @@
 //! A subscriber's record and positions, which both commands and consumers change.
 
+pub mod deletion;
 pub mod earlier_jobs;
 pub mod filters;
 pub mod narrowing;

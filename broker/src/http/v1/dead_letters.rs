@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, page_size, parse};
 use super::invalid_body::Example;
-use super::letter_search::DeadLetterFilter;
+use super::letter_search::{DeadLetterCount, DeadLetterFilter};
 use super::messages::{Order, job_id};
 use crate::api::{BrowseQuery, Browsed};
 use crate::catalog::letter_format;
@@ -94,14 +94,6 @@ async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Que
     Ok(Json(DeadLetterPage { dead_letters: dead_letters.collect(), job_ids, cursor, more, warnings }).into_response())
 }
 
-#[derive(Serialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema))]
-struct DeadLetterCount {
-    count: u64,
-    /// False if the search took too long, so that there may be more.
-    exact: bool,
-}
-
 /// Count the dead letters that a redrive with this filter would take
 #[cfg_attr(test, utoipa::path(
     get,
@@ -114,8 +106,7 @@ async fn count_dead_letters(
     Path(path): Path<SubscriberPath>,
     Query(filter): Query<DeadLetterFilter>,
 ) -> Result<Json<DeadLetterCount>> {
-    let (count, exact) = filter.count(&client, &path).await?;
-    Ok(Json(DeadLetterCount { count, exact }))
+    Ok(Json(filter.count(&client, &path).await?))
 }
 
 /// Exactly one of `ids`, `all` and `filter`.

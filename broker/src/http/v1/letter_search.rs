@@ -6,7 +6,7 @@ use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TDeadLetterID;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::extract::{Client, Result, SubscriberPath, parse, restore_offset};
@@ -39,6 +39,16 @@ pub(super) struct DeadLetterFilter {
     pub error: Option<String>,
 }
 
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(super) struct DeadLetterCount {
+    count: u64,
+    /// False if the search took too long, so that there may be more.
+    exact: bool,
+    /// How many of them an operator had set aside with `skip`.
+    set_aside: u64,
+}
+
 impl DeadLetterFilter {
     /// Whether it has no field or an empty one, as after a script has expanded a variable that is not set.
     pub(super) fn is_blank(&self) -> bool {
@@ -46,16 +56,19 @@ impl DeadLetterFilter {
         given.peek().is_none() || given.any(|text| text.trim().is_empty())
     }
 
-    /// Returns the number of matches, and whether the search has reached the end.
-    pub(super) async fn count(&self, client: &Client, path: &SubscriberPath) -> Result<(u64, bool)> {
+    /// Counts the matches, for a few seconds at most.
+    pub(super) async fn count(&self, client: &Client, path: &SubscriberPath) -> Result<DeadLetterCount> {
         let deadline = Instant::now() + COUNT_TIME;
-        let mut count = 0;
+        let mut total = DeadLetterCount::default();
         let mut cursor = None;
         loop {
             let page = self.page(client, path, BrowseQuery { limit: PAGE_LETTERS, cursor, ..BrowseQuery::default() }).await?;
-            count += page.messages.iter().filter_map(letter_format::key).count() as u64;
+            for letter in page.messages.iter().filter(|letter| letter_format::key(letter).is_some()) {
+                total.count += 1;
+                total.set_aside += u64::from(letter_format::is_set_aside(&letter_format::attempts_and_error(letter).1));
+            }
             if !page.more || Instant::now() >= deadline {
-                return Ok((count, !page.more));
+                return Ok(DeadLetterCount { exact: !page.more, ..total });
             }
             cursor = Some(page.cursor);
         }

@@ -13,13 +13,14 @@ use super::extract::{
     Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, boolean, call, restore_offset,
 };
 use super::invalid_body::Example;
-use crate::api::BACKWARD_ONLY;
+use crate::api::{BACKWARD_ONLY, DeletionPreview};
 use crate::refusal::Refusal;
 use crate::wire::read_id;
 
 routes! {
     "/queues/{queue}/subscribers" => get(list_subscribers).post(add_subscriber),
     "/queues/{queue}/subscribers/{subscriber}" => get(describe_subscriber).patch(update_subscriber).delete(delete_subscriber),
+    "/queues/{queue}/subscribers/{subscriber}/deletion-preview" => get(preview_deletion),
     "/queues/{queue}/subscribers/{subscriber}/pause" => post(pause),
     "/queues/{queue}/subscribers/{subscriber}/unpause" => post(unpause),
     "/queues/{queue}/subscribers/{subscriber}/resume" => post(resume),
@@ -109,6 +110,20 @@ async fn delete_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: 
     let args = rpc::DeleteSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
     call!(client.subscriptions.delete(args))?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Count the jobs that would run again if a subscriber were deleted
+#[cfg_attr(test, utoipa::path(
+    get,
+    path = "/queues/{queue}/subscribers/{subscriber}/deletion-preview",
+    params(SubscriberPath),
+    responses((status = 200, body = DeletionPreview))
+))]
+async fn preview_deletion(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> Result<Json<DeletionPreview>> {
+    let SubscriberPath { queue, subscriber } = &path;
+    let args = rpc::SubscriberStatusArgs { queue_name: queue.clone().into(), subscriber: subscriber.clone().into() };
+    let status = call!(client.status.subscriber(args))?;
+    Ok(Json(DeletionPreview::of(&status, subscriber).ok_or_else(|| Refusal::no_subscriber(queue, subscriber))?))
 }
 
 /// Suspend delivery

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use hqueue::MessageId;
+use hqueue::{DeadLetter, MessageId};
 use hqueue_protocol::JobId;
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::text::trim;
@@ -26,6 +26,13 @@ pub(super) struct Wanted {
     pub(super) named: BTreeSet<Named>,
     /// These job ids do not contain a message id.
     pub(super) delayed_jobs: BTreeSet<String>,
+}
+
+impl Wanted {
+    pub(super) fn contains(&self, DeadLetter { message, .. }: &DeadLetter) -> bool {
+        [None, Some(message.partition)].into_iter().any(|partition| self.named.contains(&(message.id, partition)))
+            || self.delayed_jobs.contains(&message.job_id())
+    }
 }
 
 /// A message id or a job id, and the partition that its line has.

@@ -8,13 +8,16 @@ use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
 use hqueue::{DeadLetter, HQueue, MessageId, RedriveReport};
+use hqueue_broker::is_set_aside;
 use hqueue_protocol::generated::{TDeadLetterID, TMessageID};
 use hqueue_protocol::rpc::{LocateDeadLetters, LocateDeadLettersArgs};
 use serde_json::json;
+use tokio::time::timeout;
 
 use self::filter::LetterFilter;
 use self::ids::{IdArgument, Named, Wanted};
-use crate::confirm::Confirm;
+use super::selector::including_set_aside;
+use crate::confirm::{COUNT_TIME, Confirm};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{damage, partitions, print_json, write_dead_letter};
@@ -187,24 +190,29 @@ impl Dlq {
     /// Connects, and has the user confirm the dead letters to act on. `None` means all.
     async fn select(&self, verb: &str) -> Result<(HQueue, Option<Vec<Origin>>), Failure> {
         let Self { queue, subscriber, .. } = self;
-        let ask =
-            |count: &str| self.confirm.ask(&format!("{verb} {count} dead letters of subscriber {subscriber} of queue {queue}"));
+        let ask = |count: &str, set_aside: &str| {
+            self.confirm.ask(&format!("{verb} {count} dead letters of subscriber {subscriber} of queue {queue}{set_aside}"))
+        };
         if self.filter.is_given() {
             let (hqueue, mut found) = (self.connection.open().await?, Vec::new());
+            let mut set_aside = 0;
             self.read(&hqueue, |letter, _| {
                 found.push(letter.into());
+                set_aside += i64::from(self.action == Action::Redrive && is_set_aside(&letter.last_error));
                 Ok(())
             })
             .await?;
-            ask(&found.len().to_string())?;
+            ask(&found.len().to_string(), &including_set_aside(set_aside, true))?;
             return Ok((hqueue, Some(found)));
         }
         if self.ids.is_empty() {
-            ask("all")?;
+            ask("all", &self.describe_set_aside(|_| true).await)?;
             return Ok((self.connection.open().await?, None));
         }
-        let Wanted { mut named, delayed_jobs } = ids::collect(&self.ids, self.partition).await?;
-        ask(&(named.len() + delayed_jobs.len()).to_string())?;
+        let wanted = ids::collect(&self.ids, self.partition).await?;
+        let set_aside = self.describe_set_aside(|letter| wanted.contains(letter)).await;
+        let Wanted { mut named, delayed_jobs } = wanted;
+        ask(&(named.len() + delayed_jobs.len()).to_string(), &set_aside)?;
         let hqueue = self.connection.open().await?;
         if !delayed_jobs.is_empty() {
             named.extend(self.find_delayed(&hqueue, delayed_jobs).await?);
@@ -214,6 +222,24 @@ impl Dlq {
         }
         let resolved = self.resolve(&hqueue, &named).await?;
         Ok((hqueue, Some(resolved)))
+    }
+
+    /// For the question of a redrive. That is asked even if the letters cannot be read, which needs another grant.
+    async fn describe_set_aside(&self, is_selected: impl Fn(&DeadLetter) -> bool) -> String {
+        if self.action != Action::Redrive || self.confirm.is_given() {
+            return String::new();
+        }
+        let mut count = 0;
+        let search = async {
+            let hqueue = self.connection.open().await?;
+            self.read(&hqueue, |letter, _| {
+                count += i64::from(is_set_aside(&letter.last_error) && is_selected(letter));
+                Ok(())
+            })
+            .await
+        };
+        let is_exact = matches!(timeout(COUNT_TIME, Box::pin(search)).await, Ok(Ok(())));
+        including_set_aside(count, is_exact)
     }
 
     /// Reads the dead letters instead of asking for each job's message, because a dead letter outlives its message.

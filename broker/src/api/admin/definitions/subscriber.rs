@@ -54,7 +54,7 @@ impl Subscriber {
     /// Its settings, and the start position that its workers would give it on another broker.
     pub(super) fn definition(&self, name: &str) -> Settings {
         let mut settings = self.settings();
-        if is_for_workers(name, &self.record) {
+        if is_for_workers(name, &self.record.addresses) {
             settings.insert("from".to_owned(), json!("earliest"));
         }
         settings

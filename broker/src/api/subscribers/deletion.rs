@@ -1,0 +1,77 @@
+//! What deleting a subscriber would do to its jobs. The command and the HTTP API both derive it from the subscriber's status.
+
+use hqueue_protocol::generated::TQueueStatus;
+use serde::Serialize;
+
+use crate::subscription::is_for_workers;
+
+/// The jobs that the deletion of a subscriber affects.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct DeletionPreview {
+    /// The subscriber's backlog.
+    pub unfinished: i64,
+    /// The stored jobs that are finished (succeeded, skipped or dead), and that a worker would receive again once it has recreated
+    /// the subscriber. It is absent unless this is the subscriber of tasks or Celery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repeated: Option<i64>,
+    /// False if the counts are estimates, for example because a partition is offline.
+    pub exact: bool,
+}
+
+impl DeletionPreview {
+    /// Returns `None` if the status does not list this subscriber.
+    #[must_use]
+    pub fn of(status: &TQueueStatus, subscriber: &str) -> Option<Self> {
+        let found = status.subscriptions.iter().flatten().find(|found| found.name.as_deref() == Some(subscriber.as_bytes()))?;
+        let unfinished = found.lag_messages.unwrap_or_default();
+        let is_lag_exact = found.lag_exact == Some(true);
+        if !is_for_workers(subscriber, found.addresses.as_deref().unwrap_or_default()) {
+            return Some(Self { unfinished, repeated: None, exact: is_lag_exact });
+        }
+        // The new subscriber reads every partition from its start, whatever the filter of this one.
+        let partitions = status.partitions.as_deref().unwrap_or_default();
+        let stored: i64 = partitions.iter().filter_map(|partition| partition.messages).sum();
+        let is_online = partitions.iter().all(|partition| partition.state.as_deref() == Some("online"));
+        // The backlog includes retries whose messages have expired.
+        Some(Self { unfinished, repeated: Some((stored - unfinished).max(0)), exact: is_lag_exact && is_online })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hqueue_protocol::generated::{TPartitionStatus, TSubscriptionStatus};
+
+    use super::*;
+
+    /// Two partitions of five messages each.
+    fn preview(name: &str, addresses: &[&str], lag: i64, state: &str) -> (Option<i64>, bool) {
+        let partition = TPartitionStatus { messages: Some(5), state: Some(state.to_owned()), ..TPartitionStatus::default() };
+        let subscription = TSubscriptionStatus {
+            name: Some(name.into()),
+            addresses: Some(addresses.iter().map(ToString::to_string).collect()),
+            lag_messages: Some(lag),
+            lag_exact: Some(true),
+            ..TSubscriptionStatus::default()
+        };
+        let status = TQueueStatus {
+            partitions: Some(vec![partition; 2]),
+            subscriptions: Some(vec![subscription]),
+            ..TQueueStatus::default()
+        };
+        assert_eq!(DeletionPreview::of(&status, "absent"), None);
+        let preview = DeletionPreview::of(&status, name).unwrap();
+        assert_eq!(preview.unfinished, lag);
+        (preview.repeated, preview.exact)
+    }
+
+    #[test]
+    fn only_a_subscriber_that_workers_recreate_repeats_jobs() {
+        assert_eq!(preview("tasks", &[], 3, "online"), (Some(7), true));
+        assert_eq!(preview("celery", &[], 3, "offline"), (Some(7), false));
+        assert_eq!(preview("tasks", &[], 11, "online"), (Some(0), true));
+        assert_eq!(preview("tasks", &["host:1"], 3, "online"), (None, true));
+        assert_eq!(preview("mailer", &[], 3, "online"), (None, true));
+    }
+}
