@@ -47,7 +47,7 @@ use crate::peer::ask;
 use crate::peer::calls::{AddDeadLetters, FindFormerLetters, FormerLetter, RemoveAccepted};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
-use crate::subscription::{DeadLetter, DeadLetterBox, LetterCounts, RetryLoad};
+use crate::subscription::{DeadLetter, DeadLetterBox, LetterCounts, Resolution, RetryLoad};
 use crate::time::Moment;
 use crate::wire::wire_id;
 
@@ -128,7 +128,7 @@ impl DeadLetters {
         Ok(())
     }
 
-    /// Removes redriven letters that their subscriber has accepted.
+    /// Removes the letters of messages that have been accepted or cancelled since.
     pub async fn remove_accepted(&self, origin: Origin, accepted: RemoveAccepted) -> Result<(), Refusal> {
         let queue = match self.registry.find(accepted.queue.as_bytes()).await {
             Err(refusal) if refusal.is_not_found() => return Ok(()),
@@ -206,9 +206,12 @@ impl DeadLetterBox for DeadLetters {
         subscriber: &'a str,
         partition: i16,
         ids: &'a [MessageId],
+        why: Resolution,
     ) -> BoxFuture<'a, Result<(), String>> {
         let ids = ids.iter().map(|id| (id.timestamp, id.sequence)).collect();
-        let accepted = RemoveAccepted { queue: queue.to_owned(), subscriber: subscriber.to_owned(), partition, ids };
+        let are_cancelled = why == Resolution::Cancelled;
+        let accepted =
+            RemoveAccepted { queue: queue.to_owned(), subscriber: subscriber.to_owned(), partition, ids, are_cancelled };
         Box::pin(async move { self.remove_accepted(Origin::Client, accepted).await.map_err(|refusal| refusal.message) })
     }
 }

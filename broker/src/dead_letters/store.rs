@@ -44,23 +44,26 @@ pub async fn add_local(queue: &Queue, letters: Vec<TMessage>) -> Result<(), Refu
     Ok(())
 }
 
-/// Removes the accepted letters that their command has not removed, and lets it count them if it is only between two calls.
+/// Removes letters for a worker. A redrive that is only between two calls can still count the accepted ones.
 pub(super) async fn remove_accepted(queue: &Queue, accepted: &RemoveAccepted) -> Result<(), Refusal> {
     let index = index_of(queue)?;
     // A replay names every message that it has consumed, and most of those have no letter.
     if index.oldest(&accepted.subscriber).is_none() && index.with_pending(&accepted.subscriber, |_| ()).is_none() {
         return Ok(());
     }
+    let why = if accepted.are_cancelled { Removal::Cancelled } else { Removal::Accepted };
     let mut keys = Vec::new();
     for &(timestamp, sequence) in &accepted.ids {
         let id = MessageId::new(timestamp, sequence);
         let key = Key { subscriber: accepted.subscriber.as_str().into(), partition: accepted.partition, id };
         if let Some(stored_id) = index.any_id_of(&key) {
-            index.note_accepted(stored_id);
+            if why == Removal::Accepted {
+                index.note_accepted(stored_id);
+            }
             keys.push(key);
         }
     }
-    if keys.is_empty() { Ok(()) } else { remove(queue, &keys, Removal::Accepted).await.map(drop) }
+    if keys.is_empty() { Ok(()) } else { remove(queue, &keys, why).await.map(drop) }
 }
 
 /// Removes letters durably, by appending a tombstone for each, and returns their keys. A drop leaves pending letters alone.
@@ -69,16 +72,6 @@ pub(super) async fn remove(queue: &Queue, keys: &[Key], why: Removal) -> Result<
         Removal::Dropped => index.id_of(key),
         Removal::Accepted | Removal::Cancelled | Removal::Replaced => index.any_id_of(key),
     };
-    remove_found(queue, keys, why, id_of).await
-}
-
-/// Removes the letters that `id_of` finds.
-pub(super) async fn remove_found(
-    queue: &Queue,
-    keys: &[Key],
-    why: Removal,
-    id_of: impl Fn(&LetterIndex, &Key) -> Option<MessageId>,
-) -> Result<Vec<Key>, Refusal> {
     let index = index_of(queue)?;
     let _writing = index.writing.write().await;
     if why == Removal::Cancelled && index.may_lack_replacements.load(Relaxed) {

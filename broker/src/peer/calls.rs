@@ -124,7 +124,7 @@ pub struct FindFormerLetters {
     pub id: MessageId,
 }
 
-/// Has the owner of a queue's dead letters remove those that were redriven and accepted.
+/// Has the owner of a queue's dead letters remove those whose messages have been accepted or cancelled since.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RemoveAccepted {
     pub queue: String,
@@ -132,6 +132,9 @@ pub struct RemoveAccepted {
     pub partition: i16,
     /// The timestamps and sequence numbers of their messages.
     pub ids: Vec<(i64, i16)>,
+    /// Brokers up to 0.1.5 do not know this, but nothing can be cancelled while one of them runs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub are_cancelled: bool,
 }
 
 /// A dead letter that has been removed.

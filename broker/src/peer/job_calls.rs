@@ -72,15 +72,9 @@ pub struct ChangeLetters {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LetterChange {
-    /// The caller of a cancellation withdraws the job's offer itself.
+    /// A cancellation removes a letter of either kind. Its caller withdraws the job's offer itself.
     One {
         verb: Verb,
-        partition: i16,
-        #[serde(with = "IdFields")]
-        id: MessageId,
-    },
-    /// Removes the letter, of either kind, of a job that has been cancelled in its partition.
-    Discard {
         partition: i16,
         #[serde(with = "IdFields")]
         id: MessageId,

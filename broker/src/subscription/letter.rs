@@ -26,6 +26,13 @@ pub struct DeadLetter {
     pub trace: Option<String>,
 }
 
+/// What has become of a message whose letter is no longer needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resolution {
+    Accepted,
+    Cancelled,
+}
+
 /// Keeps dead letters.
 pub trait DeadLetterBox: Debug + Send + Sync + 'static {
     /// Whether this queue can have dead letters. A dead-letter queue itself cannot.
@@ -43,13 +50,14 @@ pub trait DeadLetterBox: Debug + Send + Sync + 'static {
         id: MessageId,
     ) -> BoxFuture<'a, Result<bool, String>>;
 
-    /// Durably removes the letters of these messages, which the subscriber has accepted. Those that do not exist are left out.
+    /// Durably removes the letters of these messages, and records why. Those that do not exist are left out.
     fn remove<'a>(
         &'a self,
         queue: &'a str,
         subscriber: &'a str,
         partition: i16,
         ids: &'a [MessageId],
+        why: Resolution,
     ) -> BoxFuture<'a, Result<(), String>>;
 
     /// A subscriber's stored letters. Empty unless this broker owns the dead-letter queue.

@@ -80,7 +80,7 @@ pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS, TRUSTS_NAMES
 pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
 pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};
-pub use letter::{DeadLetter, DeadLetterBox, LetterCounts, RetryLoad};
+pub use letter::{DeadLetter, DeadLetterBox, LetterCounts, Resolution, RetryLoad};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
 pub use records::{FailureRows, Janitor, RecordTable};

@@ -113,8 +113,9 @@ impl JobChanges {
                     (outcome, _) => (false, outcome),
                 },
             };
-            if is_applied && *verb == Verb::Cancel && outcome.letter == LetterState::Dead {
-                change.discard_letter(id).await?;
+            // After a replay or a crash, an unfinished job can have a letter. Its worker would remove that only after this answer.
+            if let Some(id) = id.filter(|_| is_applied && *verb == Verb::Cancel && outcome.letter == LetterState::Dead) {
+                change.change_letter(id).await?;
             }
             if outcome.is_cancelled() && *verb == Verb::Cancel && may_have_letter(&outcome) {
                 continue;
@@ -255,18 +256,9 @@ impl Change<'_> {
         Ok(Step::Changed)
     }
 
-    /// After a replay or a crash, an unfinished job can have a letter, which a redrive would run.
-    async fn discard_letter(&self, id: Option<MessageId>) -> Result<(), Refusal> {
-        let Some(id) = id else { return Ok(()) };
-        self.ask_letters(LetterChange::Discard { partition: self.place.partition, id }).await.map(drop)
-    }
-
     async fn change_letter(&self, id: MessageId) -> Result<u64, Refusal> {
-        self.ask_letters(LetterChange::One { verb: self.verb, partition: self.place.partition, id }).await
-    }
-
-    async fn ask_letters(&self, change: LetterChange) -> Result<u64, Refusal> {
-        let Place { queue, subscriber, .. } = self.place;
+        let Place { queue, subscriber, partition } = self.place;
+        let change = LetterChange::One { verb: self.verb, partition, id };
         let question = ChangeLetters { queue: queue.name.to_string(), subscriber: Some(subscriber.to_owned()), change };
         Ok(self.broker.change_letters(Origin::Client, question).await?.count)
     }

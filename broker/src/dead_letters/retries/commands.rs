@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::SKIPPED;
 use hqueue_json::JobSelector;
 use hqueue_metadata::{SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TMessage};
@@ -15,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::driver::PAGE_BYTES;
 use super::owners::Owners;
 use crate::catalog::letter_format::{self, Key, Removal};
-use crate::catalog::{LetterIndex, PendingLetters, Queue, RetryMark};
+use crate::catalog::{PendingLetters, Queue, RetryMark};
 use crate::dead_letters::{DeadLetters, Location, store};
 use crate::memory::{Budget, Tenant, cost};
 use crate::partition::{MessageScanner, TopicFilter};
@@ -64,11 +63,6 @@ impl DeadLetters {
                 let _memory = if verb == Verb::Retry { Some(reserve().await?) } else { None };
                 let count = command.change_one(verb, Key { subscriber: subscriber.into(), partition, id }).await?;
                 Ok(ChangedLetters { count: count as u64, ..ChangedLetters::default() })
-            }
-            LetterChange::Discard { partition, id } => {
-                let key = Key { subscriber: subscriber.into(), partition, id };
-                let removed = store::remove_found(&letters, &[key], Removal::Cancelled, LetterIndex::any_id_of).await?;
-                Ok(ChangedLetters { count: removed.len() as u64, ..ChangedLetters::default() })
             }
             LetterChange::Selected { verb, selector, is_dry_run, left } => {
                 let _memory = reserve().await?;
@@ -145,8 +139,8 @@ impl Command<'_> {
             let stored = slices.iter().flat_map(StoredSlice::messages).flatten();
             let selected = stored.filter(|letter| self.selects(verb, selector, letter));
             let letters: Vec<_> = selected.filter_map(|letter| Some((letter.id, letter_format::decode(&letter).ok()?))).collect();
-            changed.set_aside +=
-                letters.iter().filter(|(_, letter)| letter_format::attempts_and_error(letter).1 == SKIPPED).count() as u64;
+            let errors = letters.iter().map(|(_, letter)| letter_format::attempts_and_error(letter).1);
+            changed.set_aside += errors.filter(|error| letter_format::is_set_aside(error)).count() as u64;
             let count = match verb {
                 _ if is_dry_run || letters.is_empty() => letters.len(),
                 Verb::Retry => self.retry(letters).await?,

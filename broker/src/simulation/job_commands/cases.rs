@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use hqueue_protocol::generated::TJobSelector;
+use hqueue_protocol::generated::{TJobSelector, TMessageID};
 use hqueue_protocol::rpc;
 use tokio::time::{Instant, sleep};
 
@@ -174,17 +174,75 @@ fn cancelling_interrupts_a_job_that_has_been_running_since_before_a_seek() {
     });
 }
 
+/// Returns a job that has been cancelled by its task after a crash had undone its death, and the restarted brokers.
+async fn cancel_after_crash(scene: &Scene, brokers: Vec<Broker>) -> (usize, Vec<Broker>) {
+    let job = scene.put(Plan { failures: usize::MAX, ..Plan::of(MAIL) }).await;
+    while scene.status(job).await != "dead" {}
+    scene.workers.iter().for_each(|(host, _)| host.crashed.cancel());
+    let brokers = join_all(brokers.into_iter().map(|broker| broker.crash(&scene.cluster, PROMPTLY))).await;
+    sleep(PROMPTLY).await;
+    assert_eq!(lag(scene).await, 1);
+    cancel_selection(scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+    (job, brokers)
+}
+
+/// Redrives all letters, and returns how many were accepted and how many have failed.
+async fn redrive(scene: &Scene) -> (i32, i32) {
+    let mut resume_id = TMessageID::new(0, 0);
+    let mut total = (0, 0);
+    loop {
+        let subscriber = TASK_SUBSCRIBER.into();
+        let args = rpc::ContinueRedriveArgs { queue_name: "q".into(), subscriber, ids: Vec::new(), resume_id };
+        let step = scene.cluster.call::<rpc::ContinueRedrive>(args).await;
+        total = (total.0 + step.accepted.unwrap(), total.1 + step.failed.unwrap());
+        let Some(next) = step.resume_i_d else { return total };
+        resume_id = next;
+    }
+}
+
+#[test]
+fn a_redrive_leaves_out_the_letter_of_a_job_that_was_cancelled_after_a_crash() {
+    simulate(seeds(1), async || {
+        let (mut scene, brokers) = start().await;
+        let dead = put_dead(&scene, MAIL).await;
+        sleep(PROMPTLY).await;
+        let (job, _brokers) = cancel_after_crash(&scene, brokers).await;
+        assert_eq!(letters(&scene).await, 2);
+        scene.start_workers();
+        // The new workers have attached, and the broker still waits for the reports of the old ones.
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(redrive(&scene).await, (1, 0));
+        sleep(MINUTE).await;
+        assert_eq!([scene.status(dead).await, scene.status(job).await], ["succeeded", CANCELLED]);
+        assert_eq!((runs(&scene, job), letters(&scene).await, lag(&scene).await), (1, 0, 0));
+    });
+}
+
+#[test]
+fn without_a_history_a_removed_letter_does_not_make_a_cancelled_job_a_success() {
+    simulate(seeds(1), async || {
+        let (scene, brokers) = start().await;
+        let options = [("history".to_owned(), "none".to_owned())].into();
+        let args = rpc::SetSubscriberArgs { queue_name: "q".into(), subscriber: TASK_SUBSCRIBER.into(), options };
+        scene.cluster.call::<rpc::SetSubscriber>(args).await;
+        let job = put_dead(&scene, MAIL).await;
+        pause_mail(&scene).await;
+        seek(&scene, 0, false).await;
+        cancel_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+        sleep(MINUTE).await;
+        assert_eq!((runs(&scene, job), letters(&scene).await, lag(&scene).await), (1, 0, 0));
+        let _brokers = join_all(brokers.into_iter().map(|broker| broker.crash(&scene.cluster, PROMPTLY))).await;
+        sleep(MINUTE).await;
+        assert_eq!(scene.status(job).await, CANCELLED);
+    });
+}
+
 #[test]
 fn a_job_whose_death_a_crash_has_undone_loses_its_letter_when_its_task_is_cancelled() {
     simulate(seeds(1), async || {
         let (mut scene, brokers) = start().await;
-        let job = scene.put(Plan { failures: usize::MAX, ..Plan::of(MAIL) }).await;
-        while scene.status(job).await != "dead" {}
-        scene.workers.iter().for_each(|(host, _)| host.crashed.cancel());
-        let _brokers = join_all(brokers.into_iter().map(|broker| broker.crash(&scene.cluster, PROMPTLY))).await;
-        sleep(PROMPTLY).await;
-        assert_eq!((letters(&scene).await, lag(&scene).await), (1, 1));
-        cancel_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+        let (job, _brokers) = cancel_after_crash(&scene, brokers).await;
+        assert_eq!(letters(&scene).await, 1);
         // The letter stays until the workers have reported.
         retry_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
         scene.start_workers();

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 pub(super) use super::table_state::StoreTrouble;
 use super::table_state::Table;
-use crate::subscription::{DeadLetter, DeadLetterBox, Retention};
+use crate::subscription::{DeadLetter, DeadLetterBox, Resolution, Retention};
 
 pub(super) const MAX_INSTANCES: usize = 3;
 const NO_TTL_MS: i64 = i64::MAX / 4;
@@ -367,7 +367,14 @@ impl DeadLetterBox for Incarnation {
         Box::pin(async { Ok(false) })
     }
 
-    fn remove<'a>(&'a self, _: &'a str, _: &'a str, partition: i16, ids: &'a [MessageId]) -> BoxFuture<'a, Result<(), String>> {
+    fn remove<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a str,
+        partition: i16,
+        ids: &'a [MessageId],
+        _: Resolution,
+    ) -> BoxFuture<'a, Result<(), String>> {
         let mut state = self.world.lock();
         if let Some(id) = ids.iter().find(|id| !state.fates.contains_key(&(partition, **id))) {
             state.note(format!("the letter of {id} is removed, but partition {partition} has no such message"));

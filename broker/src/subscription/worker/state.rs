@@ -18,6 +18,7 @@ use super::progress::{self, ProgressState};
 use super::read::Reading;
 use super::schedule::Scheduling;
 use super::takeover::Takeover;
+use crate::subscription::Resolution;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
@@ -166,13 +167,14 @@ impl WorkerState {
             // A further seek can come between a replayed call and its result.
             let is_ordinary = matches!(&circumstances, Circumstances::Call(Some(report)) if !report.call.is_redelivery);
             let is_cancelled = matches!(ending.how, How::Cancelled(_));
+            let why = if is_cancelled { Resolution::Cancelled } else { Resolution::Accepted };
             if is_cancelled && ending.ids.first().is_some_and(|run| self.delivery.hold().may_have_run(*run.start())) {
                 // A crash can come between a job's letter and the record of its end.
-                self.letters.on_consumed(&ending.ids, Replayed::new(i64::MIN, i64::MAX));
+                self.letters.on_resolved(&ending.ids, Replayed::new(i64::MIN, i64::MAX), why);
             } else if (is_cancelled || ending.how == How::Consumed || (ending.how == How::Repeated && is_ordinary))
                 && let Some(replay) = self.checkpoint.past().replayed
             {
-                self.letters.on_consumed(&ending.ids, replay);
+                self.letters.on_resolved(&ending.ids, replay, why);
             }
             self.counting.on_ending(&ending, &circumstances, &self.delivery, &self.reading);
             self.account.enter(ending, &mut circumstances, &mut self.checkpoint);

@@ -8,7 +8,9 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
 use super::Commands;
+use super::retry::is_letter_of_cancelled;
 use crate::subscription::outcome::{Redelivered, Unaccepted};
+use crate::subscription::worker::state::WorkerState;
 
 /// How long redelivered messages wait for an endpoint that does not answer. It is well below a client's timeout of 30 s.
 pub const REDELIVERY_PATIENCE: Duration = Duration::from_secs(10);
@@ -80,7 +82,11 @@ impl Commands<'_> {
             let refusal = refusal.or(state.is_stopped().then_some("its record of waiting messages is damaged"));
             let refusal = refusal.or(withdraws.then_some(NO_ANSWER));
             // The former owner may be delivering these very letters. The command offers those that remain again.
-            if refusal.is_some() || !state.awaits_former_owner() {
+            if refusal.is_none() && state.awaits_former_owner() {
+                return;
+            }
+            let admitted = if are_letters && refusal.is_none() { hold_back_cancelled(state, slice) } else { Some(slice) };
+            if let Some(slice) = admitted {
                 state.handle(Event::Offered { slice, are_letters, refusal });
             }
         });
@@ -97,6 +103,22 @@ impl Commands<'_> {
         let endpoint = self.0.context.group().route(self.0.partition());
         endpoint.is_some_and(|endpoint| endpoint.is_answering()) || self.0.lock().delivery.details().is_redrive_moving()
     }
+}
+
+/// Returns the other letters. Those of cancelled jobs get no result, so the command offers them until they have been removed.
+fn hold_back_cancelled(state: &mut WorkerState, letters: StoredSlice) -> Option<StoredSlice> {
+    let (cancelled, others): (Vec<_>, Vec<_>) =
+        letters.messages().flatten().partition(|message| is_letter_of_cancelled(state, message));
+    if cancelled.is_empty() {
+        return Some(letters);
+    }
+    let ids = cancelled.iter().map(|message| message.id);
+    let offered: Vec<_> = ids.filter(|id| state.delivery.details().is_offered_as_letter(*id)).collect();
+    if !offered.is_empty() {
+        state.handle(Event::RetriesWithdrawn { ids: &offered, interrupts: false });
+    }
+    let bytes = others.iter().map(|message| message.raw).collect::<Vec<_>>().concat();
+    StoredSlice::from_stored(bytes.into()).ok().flatten()
 }
 
 fn ids_of(slice: &StoredSlice) -> Vec<MessageId> {

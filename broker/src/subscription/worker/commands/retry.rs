@@ -5,9 +5,11 @@ use std::time::Duration;
 use hqueue_delivery::MessageState;
 use hqueue_delivery::{Event, RetryOffer, RetryProgress, TopicId};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredMessage;
 use tokio::time::{Instant, timeout};
 
 use super::Commands;
+use crate::subscription::Resolution;
 use crate::subscription::report::{Mover, What};
 use crate::subscription::worker::progress::{self, keeper};
 use crate::subscription::worker::state::WorkerState;
@@ -102,14 +104,21 @@ fn awaits_letter(state: &WorkerState, id: MessageId) -> bool {
 /// Whether the letter is going to be removed: a crash or a replay has made its job unfinished again, which has been cancelled or has
 /// succeeded since.
 fn is_outdated(state: &WorkerState, offer: &RetryOffer) -> bool {
-    let details = state.delivery.details();
     let message = offer.message.as_ref().and_then(|slice| slice.messages().flatten().next());
-    if message.is_some() && state.letters.awaits_removal(offer.id) {
+    message.is_some_and(|message| {
+        state.letters.awaits_removal(offer.id, Resolution::Accepted) || is_letter_of_cancelled(state, &message)
+    })
+}
+
+/// Whether this letter's job was unfinished again when it was cancelled, so that the letter must not run before it is removed.
+pub(super) fn is_letter_of_cancelled(state: &WorkerState, message: &StoredMessage<'_>) -> bool {
+    let details = state.delivery.details();
+    if state.letters.awaits_removal(message.id, Resolution::Cancelled) {
         return true;
-    } else if !details.is_cancelled(offer.id, message.as_ref()) {
+    } else if !details.is_cancelled(message.id, Some(message)) {
         return false;
     }
-    // A selection also covers the jobs that are really dead, whose retries must not wait for a record that nobody loads.
-    let report = details.message(offer.id, message.as_ref(), false, Instant::now());
-    !report.is_finished && (!report.is_in_doubt || state.delivery.hold().may_hear_of(offer.id))
+    // A selection also covers the jobs that are really dead, whose letters must not wait for a record that nobody loads.
+    let report = details.message(message.id, Some(message), false, Instant::now());
+    !report.is_finished && (!report.is_in_doubt || state.delivery.hold().may_hear_of(message.id))
 }

@@ -1,7 +1,7 @@
 //! Copies the messages that `Delivery` has given up to the dead-letter queue, and removes the copies once they have succeeded.
 //!
 //! A message is finished only when its dead letter is durable, so the checkpoint waits for that write. A letter is removed only after a
-//! later run has succeeded, and that removal must never take the letter of a still later failure.
+//! later success or cancellation, and that removal must never take the letter of a still later failure.
 //!
 //! For example, a job fails its last attempt. `writer` reads it from the log, appends it to the dead-letter queue with its error and stack
 //! trace, and finishes it with `Event::DeadLettered`. If that write takes long, the later jobs of its key go ahead. When an operator
@@ -25,6 +25,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::sync::{Mutex, oneshot};
 
 use self::replayed::ReplayedIds;
+use crate::subscription::Resolution;
 use crate::subscription::report::HeldTrace;
 
 /// Gets to know whether a letter was stored.
@@ -38,7 +39,9 @@ pub struct Letters {
     is_storing: bool,
     /// The task in `removal` is running.
     is_removing: bool,
-    replayed: ReplayedIds,
+    /// The messages whose letters have yet to be removed. Without a history, only the tombstone tells these two kinds apart.
+    accepted: ReplayedIds,
+    cancelled: ReplayedIds,
     /// The last write failed or is overdue.
     are_delayed: bool,
     /// The stack traces of the letters that are not stored yet.
@@ -55,7 +58,7 @@ impl Letters {
     }
 
     pub fn bytes(&self) -> usize {
-        self.replayed.bytes()
+        self.accepted.bytes() + self.cancelled.bytes()
     }
 
     /// Answers the requester once the write of this message's letter has ended.
@@ -73,12 +76,22 @@ impl Letters {
     }
 
     /// Has the letters of these messages removed, if they have succeeded or were cancelled in this replay.
-    pub fn on_consumed(&mut self, ids: &[RangeInclusive<MessageId>], replay: Replayed) {
-        self.replayed.add(ids, replay);
+    pub fn on_resolved(&mut self, ids: &[RangeInclusive<MessageId>], replay: Replayed, why: Resolution) {
+        self.resolved(why).add(ids, replay);
     }
 
     /// Whether that has yet to happen to this message's letter.
-    pub fn awaits_removal(&self, id: MessageId) -> bool {
-        self.replayed.contains(id)
+    pub fn awaits_removal(&self, id: MessageId, why: Resolution) -> bool {
+        match why {
+            Resolution::Accepted => self.accepted.contains(id),
+            Resolution::Cancelled => self.cancelled.contains(id),
+        }
+    }
+
+    const fn resolved(&mut self, why: Resolution) -> &mut ReplayedIds {
+        match why {
+            Resolution::Accepted => &mut self.accepted,
+            Resolution::Cancelled => &mut self.cancelled,
+        }
     }
 }

@@ -9,6 +9,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::{sleep, timeout};
 
 use super::replayed::{PAGE_IDS, ReplayedIds};
+use crate::subscription::Resolution;
 use crate::subscription::report::Reporter;
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
@@ -30,7 +31,7 @@ pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
 }
 
 fn has_removals(state: &WorkerState) -> bool {
-    state.delivery.needs(Need::Removals) || !state.letters.replayed.is_empty()
+    state.delivery.needs(Need::Removals) || !state.letters.accepted.is_empty() || !state.letters.cancelled.is_empty()
 }
 
 /// Keeps an earlier success from removing these letters, which are about to be stored.
@@ -38,7 +39,8 @@ pub(super) async fn spare(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) 
     let _no_removal = worker.removal_lock.0.lock().await;
     let ids: Vec<_> = letters.iter().map(|letter| letter.id).collect();
     let mut state = worker.lock();
-    state.letters.replayed.forget(&ids);
+    state.letters.accepted.forget(&ids);
+    state.letters.cancelled.forget(&ids);
     state.handle(Event::LettersRemoved(&ids));
 }
 
@@ -68,7 +70,9 @@ async fn remove(worker: &Arc<SubscriptionWorker>, delay: Duration) -> Result<(),
     let due = BTreeSet::from_iter(accepted(worker));
     sleep(delay).await;
     remove_redriven(worker, &due).await?;
-    while remove_replayed(worker).await? {}
+    for why in [Resolution::Cancelled, Resolution::Accepted] {
+        while remove_replayed(worker, why).await? {}
+    }
     Ok(())
 }
 
@@ -86,24 +90,24 @@ async fn remove_redriven(worker: &Arc<SubscriptionWorker>, due: &BTreeSet<Messag
     let mut ids = accepted(worker);
     ids.retain(|id| due.contains(id));
     if !ids.is_empty() {
-        request(worker, &ids).await?;
+        request(worker, &ids, Resolution::Accepted).await?;
         worker.update(|state| state.handle(Event::LettersRemoved(&ids)));
     }
     Ok(())
 }
 
 /// Removes one page, and returns whether it was full.
-async fn remove_replayed(worker: &Arc<SubscriptionWorker>) -> Result<bool, String> {
+async fn remove_replayed(worker: &Arc<SubscriptionWorker>, why: Resolution) -> Result<bool, String> {
     let _removing = worker.removal_lock.0.lock().await;
     // The next owner could replay these messages again, and store new letters.
     if worker.context.gate.ownership.owned(worker.partition()).is_none() || !worker.context.can_dead_letter() {
-        worker.lock().letters.replayed = ReplayedIds::default();
+        *worker.lock().letters.resolved(why) = ReplayedIds::default();
     }
-    let (ids, runs) = worker.lock().letters.replayed.page();
+    let (ids, runs) = worker.lock().letters.resolved(why).page();
     if runs > 0 {
-        request(worker, &ids).await?;
+        request(worker, &ids, why).await?;
         worker.update(|state| {
-            state.letters.replayed.remove_first(runs);
+            state.letters.resolved(why).remove_first(runs);
             // A retry would otherwise still run, and without its letter nobody could cancel it.
             let retried: Vec<_> = ids.iter().copied().filter(|id| state.delivery.details().is_offered_as_retry(*id)).collect();
             if !retried.is_empty() {
@@ -115,9 +119,9 @@ async fn remove_replayed(worker: &Arc<SubscriptionWorker>) -> Result<bool, Strin
     Ok(ids.len() >= PAGE_IDS)
 }
 
-async fn request(worker: &SubscriptionWorker, ids: &[MessageId]) -> Result<(), String> {
+async fn request(worker: &SubscriptionWorker, ids: &[MessageId], why: Resolution) -> Result<(), String> {
     let context = &worker.context;
     // Otherwise a crash could leave a history that ends with the dead letter.
     context.reporter.calls.store().await;
-    context.letters.remove(&context.reporter.queue, &context.reporter.name, worker.partition(), ids).await
+    context.letters.remove(&context.reporter.queue, &context.reporter.name, worker.partition(), ids, why).await
 }
