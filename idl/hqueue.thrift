@@ -911,7 +911,7 @@ struct TAttemptQuery {
   3: optional string id,
   /** 1 to 1,000. The default is 100. */
   4: optional i32 limit,
-  /** Only the attempts that name this topic. */
+  /** Only unsuccessful calls whose first message has this topic. With the outcome delivered, the successes that carried it. */
   5: optional binary topic,
   /** The nextCursor of the previous page. The rest of the query should be the same. */
   6: optional string cursor
@@ -929,7 +929,7 @@ struct TAttempt {
   /** The attempt number of the first message. It repeats after a call that did not count against the message. */
   6: i32 attempt,
   7: string endpoint,
-  /** delivered, failed, rejected or busy. New values may be added. */
+  /** delivered, failed, rejected, busy or cut_off (its worker was stopped). New values may be added. */
   8: string outcome,
   /** The HTTP status, if a webhook responded. */
   9: optional i32 status,
@@ -939,10 +939,12 @@ struct TAttempt {
   12: optional string webhookID,
   /** A redrive or a resend made the call. */
   13: bool redelivery,
-  /** The topic of the first message, if the attempt did not succeed. */
+  /** The topic of the first message or, for a success, of the one that the query names. Up to 0.1.5, a success has none. */
   14: optional binary topic,
   /** The stack trace that the consumer sent. Only the newest failures keep theirs. It is left out for a caller that may not consume. */
-  15: optional string trace
+  15: optional string trace,
+  /** The job id of the first message. A broker before 0.1.6 leaves it out. */
+  16: optional string jobID
 }
 
 struct TAttempts {
@@ -978,7 +980,9 @@ struct TJob {
   /** How many messages the call has, or how many wait with this one because they are ordered after it. It includes this one. */
   11: i64 messages,
   /** The start of its value, for display. Left out for a caller that may not consume. */
-  12: optional binary arguments
+  12: optional binary arguments,
+  /** Absent if the message is no longer stored, or is on a broker before 0.1.6. */
+  13: optional string jobID
 }
 
 struct TJobs {

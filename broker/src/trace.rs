@@ -2,10 +2,13 @@
 //!
 //! Off unless the log asks for it (`HQUEUE_LOG=hqueue_broker::trace=debug`): headers are not looked at otherwise.
 
+use hqueue_protocol::JobId;
 use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::stored::{PutBatch, StoredMessage, StoredSlice};
 use hqueue_storage::store::IdRuns;
 use thrift::protocol::{TBinaryInputProtocol, TSerializable};
+
+use crate::wire::job_id;
 
 const HEADER: &str = "traceparent";
 
@@ -37,7 +40,7 @@ impl Parents {
             if let Some((_, parent)) = parents.next_if(|(of, _)| *of == place) {
                 let span = tracing::debug_span!("put", traceparent = parent, queue);
                 let _in = span.enter();
-                tracing::debug!(partition, %id, "put");
+                tracing::debug!(partition, %id, job_id = %JobId::Stored { partition, id }, "put");
             }
         }
     }
@@ -52,7 +55,7 @@ pub fn pushed(queue: &str, subscriber: &str, endpoint: &str, slices: &[StoredSli
         if let Some(parent) = traceparent(&message) {
             let span = tracing::debug_span!("push", traceparent = parent, queue, subscriber);
             let _in = span.enter();
-            tracing::debug!(partition = message.partition, id = %message.id, endpoint, "pushed");
+            tracing::debug!(partition = message.partition, id = %message.id, endpoint, job_id = %job_id(&message), "pushed");
         }
     }
 }

@@ -3,7 +3,7 @@
 use hqueue_protocol::generated::{TAttempt, TAttempts, TResent};
 use serde::Serialize;
 
-use crate::text::{id, list, lossy, rfc3339};
+use crate::text::{id, job_id, list, lossy, rfc3339};
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -45,7 +45,7 @@ pub struct Attempt {
     /// The attempt number of the first message. It repeats after a call that did not count against the message.
     attempt: i32,
     endpoint: String,
-    /// `delivered`, `failed`, `rejected` or `busy`
+    /// `delivered`, `failed`, `rejected`, `busy` or `cut_off`
     outcome: String,
     /// The HTTP status, if a webhook responded.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,17 +58,20 @@ pub struct Attempt {
     webhook_id: Option<String>,
     /// A redrive or a resend made the call.
     redelivery: bool,
-    /// The topic of the first message, if the attempt did not succeed.
+    /// The topic of the first message or, for a success, of the one that the query names. Absent if it cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     topic: Option<String>,
     /// The stack trace that the consumer sent. Only the newest failures keep theirs.
     #[serde(skip_serializing_if = "Option::is_none")]
     trace: Option<String>,
+    /// The job id of the first message.
+    job_id: String,
 }
 
 impl From<TAttempt> for Attempt {
     fn from(attempt: TAttempt) -> Self {
         Self {
+            job_id: attempt.job_i_d.or_else(|| job_id(attempt.partition, attempt.first.as_ref().map(id))).unwrap_or_default(),
             at: rfc3339(attempt.time_ms.unwrap_or_default()),
             partition: attempt.partition.unwrap_or_default(),
             id: id(&attempt.first.unwrap_or_default()).to_string(),

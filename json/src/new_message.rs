@@ -26,6 +26,10 @@ pub struct NewMessage<'a> {
     #[serde(rename = "id")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     _id: Option<IgnoredAny>,
+    /// Ignored, like `id`.
+    #[serde(rename = "job_id")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
+    _job_id: Option<IgnoredAny>,
     /// Ignored, so that a listed dead letter can be stored again.
     #[serde(rename = "attempts")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>))]

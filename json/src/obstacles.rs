@@ -3,7 +3,7 @@
 use hqueue_protocol::generated::{TBlockedPartition, TKeyStatus};
 use serde::Serialize;
 
-use crate::text::escaped;
+use crate::text::{escaped, job_id_of_text};
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -44,11 +44,14 @@ pub(crate) struct BlockedPartition {
     cause: String,
     /// The number of such messages.
     messages: i64,
+    /// The job id of the oldest one.
+    job_id: String,
 }
 
 impl From<TBlockedPartition> for BlockedPartition {
     fn from(blocked: TBlockedPartition) -> Self {
         Self {
+            job_id: job_id_of_text(blocked.partition, blocked.id.as_deref()).unwrap_or_default(),
             partition: blocked.partition.unwrap_or_default(),
             id: blocked.id.unwrap_or_default(),
             attempts: blocked.attempts.unwrap_or_default(),

@@ -3,7 +3,7 @@
 use hqueue_protocol::generated::TProblem;
 use serde::Serialize;
 
-use crate::text::escaped;
+use crate::text::{escaped, job_id_of_text};
 
 /// Something that an operator should know.
 #[derive(Debug, Serialize)]
@@ -45,6 +45,9 @@ pub(crate) struct StatusProblem {
     /// The start of a webhook's response. It needs a `consume` grant.
     #[serde(skip_serializing_if = "Option::is_none")]
     response_body: Option<String>,
+    /// The job id of the message that `message_id` names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job_id: Option<String>,
 }
 
 impl From<TProblem> for StatusProblem {
@@ -59,6 +62,7 @@ impl From<TProblem> for StatusProblem {
             topic: problem.topic.map(|topic| escaped(&topic).into_owned()),
             endpoint: problem.endpoint,
             partition: problem.partition,
+            job_id: job_id_of_text(problem.partition, problem.message_i_d.as_deref()),
             message_id: problem.message_i_d,
             keys: problem.keys.map(|keys| keys.iter().map(|key| escaped(key).into_owned()).collect()),
             backlog: problem.backlog,

@@ -3,7 +3,7 @@
 use hqueue_protocol::generated::{TTaskStatus, TWorkerStatus};
 use serde::Serialize;
 
-use crate::text::escaped;
+use crate::text::{escaped, job_id_of_text};
 use crate::workload::Workload;
 
 /// The figures of one task. The counters start at zero when a broker starts.
@@ -39,6 +39,8 @@ pub(crate) struct TaskStatus {
     last_error_partition: Option<i16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     last_error_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_error_job_id: Option<String>,
 }
 
 impl From<TTaskStatus> for TaskStatus {
@@ -57,6 +59,7 @@ impl From<TTaskStatus> for TaskStatus {
             last_error: task.last_error,
             last_error_time: task.last_error_time,
             last_error_partition: task.last_error_partition,
+            last_error_job_id: job_id_of_text(task.last_error_partition, task.last_error_i_d.as_deref()),
             last_error_id: task.last_error_i_d,
         }
     }

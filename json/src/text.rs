@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use hqueue_protocol::JobId;
 use hqueue_protocol::generated::TMessageID;
 use hqueue_protocol::id::MessageId;
 pub use hqueue_protocol::text::escaped;
@@ -25,6 +26,16 @@ pub(crate) fn lossy(bytes: &[u8]) -> String {
 
 pub(crate) fn id(id: &TMessageID) -> MessageId {
     MessageId::new(id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default())
+}
+
+/// The job id that a message has by its position, which also finds a job that was delayed.
+pub(crate) fn job_id(partition: Option<i16>, id: Option<MessageId>) -> Option<String> {
+    Some(JobId::Stored { partition: partition?, id: id? }.to_string())
+}
+
+/// Like [`job_id`], for a message id in its text form.
+pub(crate) fn job_id_of_text(partition: Option<i16>, id: Option<&str>) -> Option<String> {
+    job_id(partition, id.and_then(|id| id.parse().ok()))
 }
 
 pub(crate) fn list<T, U: From<T>>(items: Option<Vec<T>>) -> Vec<U> {

@@ -1,9 +1,11 @@
 //! Delayed messages on brokers with local logs.
 
 use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
+use hqueue_tests::attempts::attempts;
 use hqueue_tests::delayed::{HOUR_MS, handles, now_ms, put_at, texts, wait_for_pending};
 use hqueue_tests::http::Http;
-use hqueue_tests::{Cluster, refusal, schedules};
+use hqueue_tests::webhook::{Receiver, status};
+use hqueue_tests::{Cluster, PATIENCE, refusal, schedules, wait};
 use serde_json::json;
 
 #[test]
@@ -48,4 +50,18 @@ fn any_broker_finds_a_name_unless_one_of_its_partitions_is_offline() {
     assert!(exported.text().starts_with("# The schedules") && exported.err.contains("left out"), "{exported}");
     cluster.brokers[1].restart();
     schedules::check_and_cancel(&cluster.brokers[0]);
+}
+
+#[test]
+fn any_broker_lists_the_attempt_of_a_delayed_job_under_its_handle() {
+    let receiver = Receiver::start(|_, _| status("200"));
+    let cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 2);
+    cluster.brokers[0].subscribe("q", "s", &receiver.url(), &[]);
+    let handle = put_at(&mut cluster.brokers[0].gateway(), cluster.partition_of("q", 1), now_ms() + 300, "v").unwrap();
+    for broker in &cluster.brokers {
+        wait("the attempt has the job's id", PATIENCE, || {
+            attempts(broker, &[]).iter().any(|attempt| attempt["job_id"] == handle)
+        });
+    }
 }

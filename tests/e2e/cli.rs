@@ -47,7 +47,7 @@ fn put_and_scan_in_text_and_json() {
     let ids: Vec<Id> = lines.iter().map(|l| l.strip_prefix("1 ").unwrap().parse().unwrap()).collect();
     assert!(ids.len() == 2 && ids[0] < ids[1], "PARTITION ID, in order");
     let put = broker.run(&["put", "q", "--topic", "t", "--partition", "1", "--format", "json", "three"]).json_lines();
-    has_fields(&put[0], &["partition", "id"]);
+    has_fields(&put[0], &["partition", "id", "job_id"]);
     assert_eq!(put[0]["partition"], 1);
     let third = put[0]["id"].as_str().unwrap();
     let scan = broker.run(&["scan", "q"]);

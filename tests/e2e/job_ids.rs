@@ -188,3 +188,67 @@ fn a_scheduled_job_has_a_task_and_a_queued_one_has_an_age() {
     let queued_at: jiff::Timestamp = text(&first_row("queued")["queued_at"]).parse().unwrap();
     assert_eq!(format!("{}:0", queued_at.as_millisecond()), text(&stored["ids"][0]));
 }
+
+#[test]
+fn every_output_that_shows_a_job_can_show_its_id() {
+    for kind in BOTH_KINDS {
+        let receiver = Receiver::start(|_, _| status("500"));
+        let broker = start(&receiver);
+        let http = Http::new(&broker);
+        let run = |command: &str| broker.run(&command.split(' ').collect::<Vec<_>>());
+        let job = put(&broker, kind);
+        reach(&broker, &job, "retrying");
+        wait("the attempt is listed", PATIENCE, || !attempts(&broker, &[]).is_empty());
+        assert_eq!(run("attempts q s --format=json").json()["job_id"], job);
+        assert_eq!(run("jobs q s --format=json").json()["waiting"][0]["job_id"], job);
+        for command in ["attempts q s --job-ids", "jobs q s --job-ids"] {
+            let table = run(command).text().to_owned();
+            let column: Vec<_> = table.lines().map(|line| line.split_whitespace().nth(1).unwrap()).collect();
+            assert_eq!(column, ["JOB_ID", &job]);
+        }
+
+        assert_eq!(run("scan q --job-ids").text(), format!("{job}\tt\tv\n"));
+        assert_eq!(run("scan q --format=json").json().get("job_id"), None);
+        let message = run("scan q --format=json --job-ids").json();
+        assert_eq!(message["job_id"], job);
+        broker.create("copy", 2);
+        http.post("queues/copy/messages", json!({"partition": 1, "messages": [message]}));
+
+        run(&format!("skip q s --id {job} --yes")).text();
+        reach(&broker, &job, "dead");
+        let is_logged = |line: &str| line.contains("dead-lettered: ") && line.contains(&job);
+        wait("the dead letter is logged with its job id", PATIENCE, || broker.log().lines().any(is_logged));
+        assert_eq!(run("dlq list q s --job-ids --format=json").json()["job_id"], job);
+        let listed = run("dlq list q s --job-ids").text().to_owned();
+        assert!(listed.starts_with(&format!("{job}\t1\t")), "{listed}");
+        broker.run_with(&["dlq", "drop", "q", "s", "-", "--yes"], listed.as_bytes()).text();
+        assert!(letters(&broker, "q", "s").is_empty());
+    }
+}
+
+#[test]
+fn a_put_prints_ids_that_find_its_jobs() {
+    let broker = Broker::start();
+    broker.create("q", 2);
+    let state = |job: &str| Http::new(&broker).get(&format!("queues/q/jobs/{job}"))["state"].clone();
+    for (flag, expected) in [("--key=k", "queued"), ("--idempotency-key=i", "queued"), ("--delay=1h", "scheduled")] {
+        assert_eq!(state(broker.run(&["put", "q", "--topic=t", flag, "--job-ids", "v"]).text().trim_end()), expected);
+        assert_eq!(state(text(&broker.run(&["put", "q", "--topic=t", flag, "--format=json", "v"]).json()["job_id"])), expected);
+    }
+    let pending = broker.run(&["delayed", "list", "q", "--limit=1", "--format=json"]).json();
+    let messages = Http::new(&broker).get(&format!("queues/q/delayed/{}", text(&pending["handle"])));
+    assert_eq!(messages["job_ids"], json!([pending["job_id"]]));
+}
+
+#[test]
+fn the_status_names_a_blocked_job() {
+    let receiver = Receiver::start(|_, _| status("500"));
+    let broker = Broker::start();
+    broker.create("q", 2);
+    broker.subscribe("q", "s", &receiver.url(), &[("max-attempts", "1"), ("on-poison", "block")]);
+    let job = put(&broker, "");
+    let report = || broker.run(&["status", "q", "--format=json"]).json();
+    wait("the job blocks its partition", PATIENCE, || report()["subscriptions"][0]["blocked_partitions"][0]["job_id"] == job);
+    assert!(report()["problems"].as_array().unwrap().iter().any(|problem| problem["job_id"] == job));
+    assert!(broker.run(&["status", "q", "--job-ids"]).text().contains(&format!("(job {job})")));
+}

@@ -104,7 +104,7 @@ fn the_last_run_is_known_after_a_crash_and_a_new_declaration() {
     assert_eq!(json!(pending(&broker, &["--schedules"])), schedules);
     let job = text(&first["handle"]);
     assert_eq!(Http::new(&broker).get(&format!("queues/q/jobs/{job}"))["state"], "queued");
-    let table = broker.run(&["delayed", "list", "q", "--last-run"]).text();
+    let table = broker.run(&["delayed", "list", "q", "--last-run"]).text().to_owned();
     assert!(table.contains(&format!("every 1d\t{}\t{job}\n", text(&ran_at))) && table.ends_with("every 2d\t-\t-\n"), "{table}");
 }
 

@@ -51,6 +51,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::CommandJobs => selected_jobs.command_local,
         calls::CountWaits => resumes.count_waits,
         job_calls::FindCandidates => job_list.find_local,
+        job_calls::FindDelayedJobs => jobs.find_delayed_local,
         calls::FindFormerLetters => messages.find_former_letters,
         calls::FindPassed => registrations.find_passed,
         calls::ForgetWaiting => leftovers.forget_local,

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::job_calls::{
-    Attempted, Candidates, ChangeLetters, ChangeOwnedJob, ChangedJob, ChangedLetters, FindCandidates, OfferRetries,
+    Attempted, Candidates, ChangeLetters, ChangeOwnedJob, ChangedJob, ChangedLetters, FindCandidates, FindDelayedJobs, JobIds,
+    OfferRetries,
 };
 use super::json_call::{JsonArgs, Question};
 use super::registration_args::RegistrationArgs;
@@ -55,6 +56,7 @@ questions! {
     ChangeLetters = "changeLetters" -> ChangedLetters;
     ChangeOwnedJob = "changeOwnedJob" -> ChangedJob;
     FindCandidates = "findCandidates" -> Candidates;
+    FindDelayedJobs = "findDelayedJobs" -> JobIds;
     /// The answer has the progress of each offer, in their order.
     OfferRetries = "offerRetries" -> Vec<Attempted>;
     CommandJobs = "commandJobs" -> Affected;

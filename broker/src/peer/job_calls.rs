@@ -1,6 +1,6 @@
 //! The arguments and results of the calls between brokers that cancel, retry and list jobs. `calls` has their names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hqueue_json::JobSelector;
@@ -196,6 +196,16 @@ pub struct Candidate {
     pub key: Option<Vec<u8>>,
     pub arguments: Option<Vec<u8>>,
 }
+
+/// Asks which of a broker's messages were delayed. Each is a partition, a timestamp and a sequence number.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FindDelayedJobs {
+    pub queue: String,
+    pub messages: BTreeSet<(i16, i64, i16)>,
+}
+
+/// Such messages, each with its job id.
+pub type JobIds = Vec<((i16, i64, i16), String)>;
 
 mod base64_text {
     use base64::Engine;

@@ -11,13 +11,13 @@ use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, sanitized};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Table, print_json, write_stack_trace};
+use crate::output::{IdFlag, Table, print_json, write_stack_trace};
 use crate::stderr::{say, warn};
 use crate::values;
 
 /// List a subscriber's attempts, newest first.
 ///
-/// Each line is one call, with its first message, outcome, HTTP status, duration, endpoint and error. The subscriber's --history option
+/// Each line is one call, with its first message, outcome, HTTP status, duration, endpoint, error and topic. The subscriber's --history option
 /// decides how long they are kept.
 #[derive(Args, Debug)]
 pub(crate) struct Attempts {
@@ -29,12 +29,14 @@ pub(crate) struct Attempts {
     ///
     /// Can be repeated or comma-separated. By default, all outcomes are listed.
     #[arg(long = "outcome", value_name = "OUTCOME", value_delimiter = ',', ignore_case = true)]
-    #[arg(value_parser = PossibleValuesParser::new(["delivered", "failed", "rejected", "busy"]))]
+    #[arg(value_parser = PossibleValuesParser::new(["delivered", "failed", "rejected", "busy", "cut_off"]))]
     outcomes: Vec<String>,
     /// List only attempts with this job id or message id, or with the webhook-id that a receiver got.
     #[arg(long, alias = "webhook-id", value_name = "ID")]
     id: Option<String>,
     /// List only attempts that did not succeed and whose first message has this topic.
+    ///
+    /// With --outcome delivered, list the successful calls that carried it.
     #[arg(long, visible_alias = "task", value_name = "TOPIC")]
     topic: Option<OsString>,
     /// Print the stack traces that the consumers sent, after the list.
@@ -51,6 +53,8 @@ pub(crate) struct Attempts {
     /// Keep the other flags the same. By default, the list starts with the newest attempt.
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true)]
     cursor: Option<String>,
+    #[command(flatten)]
+    id_flag: IdFlag,
     #[command(flatten)]
     connection: Connection,
 }
@@ -74,10 +78,9 @@ impl Attempts {
         } else if attempts.is_empty() {
             say(if found.next_cursor.is_some() { "no attempt was found so far" } else { "no recent attempt was found" });
         } else {
-            let titles =
-                ["TIME", ">PARTITION", "ID", ">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "ERROR"];
-            let mut table = Table::new(&titles);
-            attempts.iter().for_each(|attempt| table.row(row(attempt.clone())));
+            let details = [">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "ERROR", "TOPIC"];
+            let mut table = Table::new(&[&["TIME"], self.id_flag.titles(), &details].concat());
+            attempts.iter().for_each(|attempt| table.row(row(attempt.clone(), self.id_flag)));
             table.write(&mut io::stdout().lock())?;
             if self.trace {
                 attempts.iter().try_for_each(|attempt| write_trace(&mut io::stdout().lock(), attempt))?;
@@ -106,13 +109,11 @@ fn write_trace(out: &mut impl Write, attempt: &TAttempt) -> io::Result<()> {
     write_stack_trace(out, trace)
 }
 
-fn row(attempt: TAttempt) -> Vec<String> {
+fn row(attempt: TAttempt, id_flag: IdFlag) -> Vec<String> {
     let text = |text: Option<String>| sanitized(&text.unwrap_or_default(), MAX_ERROR_BYTES);
-    let id = attempt.first.unwrap_or_default();
-    vec![
-        hqueue_json::rfc3339(attempt.time_ms.unwrap_or_default()),
-        attempt.partition.unwrap_or_default().to_string(),
-        format!("{}:{}", id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default()),
+    let mut cells = vec![hqueue_json::rfc3339(attempt.time_ms.unwrap_or_default())];
+    cells.extend(id_flag.cells(attempt.partition, attempt.first, attempt.job_i_d));
+    cells.extend([
         attempt.messages.unwrap_or_default().to_string(),
         if attempt.redelivery == Some(true) { "manual".to_owned() } else { attempt.attempt.unwrap_or_default().to_string() },
         text(attempt.outcome),
@@ -120,5 +121,7 @@ fn row(attempt: TAttempt) -> Vec<String> {
         format!("{}ms", attempt.duration_ms.unwrap_or_default()),
         text(attempt.endpoint),
         text(attempt.error),
-    ]
+        escaped(attempt.topic.as_deref().unwrap_or_default()).into_owned(),
+    ]);
+    cells
 }

@@ -17,7 +17,7 @@ use super::selector::{SelectorFlags, counted, unsupported};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::cells::{arguments, bytes, or_dash, text};
-use crate::output::{Table, print_json};
+use crate::output::{IdFlag, Table, print_json};
 use crate::stderr::{say, warn};
 use crate::values;
 
@@ -50,6 +50,8 @@ pub(crate) struct Jobs {
     #[command(flatten)]
     selector: SelectorFlags,
     #[command(flatten)]
+    id_flag: IdFlag,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -74,22 +76,9 @@ impl Jobs {
         ];
         let listed: Vec<TJob> = jobs.running.into_iter().chain(jobs.waiting).chain(jobs.queued).flatten().collect();
         if !listed.is_empty() {
-            let titles = [
-                "STATE",
-                ">PARTITION",
-                "ID",
-                "TOPIC",
-                "KEY",
-                ">MESSAGES",
-                ">ATTEMPT",
-                "WORKER",
-                ">AGE",
-                "DUE",
-                "ARGUMENTS",
-                "ERROR",
-            ];
-            let mut table = Table::new(&titles);
-            listed.into_iter().for_each(|job| table.row(row(job)));
+            let details = ["TOPIC", "KEY", ">MESSAGES", ">ATTEMPT", "WORKER", ">AGE", "DUE", "ARGUMENTS", "ERROR"];
+            let mut table = Table::new(&[&["STATE"], self.id_flag.titles(), &details].concat());
+            listed.into_iter().for_each(|job| table.row(row(job, self.id_flag)));
             table.write(&mut io::stdout().lock())?;
         } else if jobs.matching.is_none() {
             say("nothing is running or waiting for another attempt");
@@ -141,12 +130,10 @@ impl Jobs {
     }
 }
 
-fn row(job: TJob) -> Vec<String> {
-    let id = job.id.unwrap_or_default();
-    vec![
-        job.reason.as_deref().map_or_else(|| "running".to_owned(), text),
-        job.partition.unwrap_or_default().to_string(),
-        format!("{}:{}", id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default()),
+fn row(job: TJob, id_flag: IdFlag) -> Vec<String> {
+    let mut cells = vec![job.reason.as_deref().map_or_else(|| "running".to_owned(), text)];
+    cells.extend(id_flag.cells(job.partition, job.id, job.job_i_d));
+    cells.extend([
         bytes(job.topic),
         bytes(job.key),
         job.messages.unwrap_or_default().to_string(),
@@ -156,5 +143,6 @@ fn row(job: TJob) -> Vec<String> {
         or_dash(job.due_ms.map(hqueue_json::rfc3339)),
         arguments(job.arguments),
         job.error.as_deref().map(text).unwrap_or_default(),
-    ]
+    ]);
+    cells
 }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{damage, partitions, write_message};
+use crate::output::{IdFlag, damage, partitions, write_message};
 use crate::stderr::{note, say, warn};
 use crate::values;
 
@@ -53,6 +53,8 @@ pub(crate) struct Poll {
     #[arg(long, value_name = "D", value_parser = values::length(Duration::ZERO, LONGEST_WAIT))]
     wait: Option<Duration>,
     #[command(flatten)]
+    id_flag: IdFlag,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -64,7 +66,7 @@ impl Poll {
         let polled = self.poll(&consumer).await?;
         let mut out = BufWriter::with_capacity(64 * 1024, io::stdout().lock());
         for message in polled.messages() {
-            write_message(&mut out, self.connection.format, message)?;
+            write_message(&mut out, self.id_flag.style(self.connection.format), message)?;
         }
         // What could not be printed is not committed.
         out.flush()?;

@@ -15,7 +15,7 @@ use super::filter::FilterFlags;
 use super::message_argument::PositionOrJob;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{damage, write_message};
+use crate::output::{IdFlag, damage, write_message};
 use crate::progress;
 use crate::stderr::warn;
 use crate::values::{self, UNLIMITED};
@@ -62,6 +62,8 @@ pub(crate) struct Scan {
     #[arg(long, value_name = "N", value_parser = values::number::<usize>(0, UNLIMITED, ""))]
     limit: Option<usize>,
     #[command(flatten)]
+    id_flag: IdFlag,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -88,7 +90,7 @@ impl Scan {
                 break;
             }
             for message in &messages {
-                write_message(&mut out, self.connection.format, message)?;
+                write_message(&mut out, self.id_flag.style(self.connection.format), message)?;
             }
             left -= messages.len();
             bar.inc(messages.len() as u64);

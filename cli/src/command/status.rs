@@ -31,6 +31,11 @@ pub(crate) struct Status {
     /// By default, problems are listed and the exit code is 0.
     #[arg(long)]
     check: bool,
+    /// Add the job id to each problem that a certain job shows, such as a task's last error.
+    ///
+    /// JSON always includes it.
+    #[arg(long, hide_short_help = true)]
+    job_ids: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -48,7 +53,7 @@ impl Status {
     async fn show_queue(&self, admin: &Admin, queue: &str) -> Result<(), Failure> {
         let mut status = admin.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: queue.into() }).await?;
         older_brokers::complete_queue(&mut status);
-        let problems = Problems::of_queue(&status);
+        let problems = Problems::of_queue(&status).with_job_ids(self.job_ids);
         self.keep_checking(if self.connection.is_json() {
             print_json(&hqueue_json::QueueStatus::from(status))
         } else {
@@ -63,7 +68,7 @@ impl Status {
         let is_older = status.problems.is_none();
         let subscribers = if is_json && !is_older { Subscribers::new() } else { subscribers(admin, &status).await };
         older_brokers::complete_cluster(&mut status, |queue| subscribers.get(queue)?.as_ref().ok().cloned());
-        let problems = Problems::of_cluster(&status);
+        let problems = Problems::of_cluster(&status).with_job_ids(self.job_ids);
         self.keep_checking(if is_json {
             print_json(&hqueue_json::ClusterStatus::from(status))
         } else {

@@ -13,9 +13,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::filter::FilterFlags;
 use super::forward::{Forward, Forwarding, WARNING_INTERVAL};
-use crate::connection::{Connection, Format};
+use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::write_message;
+use crate::output::{IdFlag, Style, write_message};
 use crate::reload::{Cause, Watcher};
 use crate::signals::Signals;
 use crate::stderr::warn;
@@ -81,6 +81,8 @@ pub(crate) struct Subscribe {
     #[arg(long = "broker-name", value_name = "NAME", requires = "listen_cert", hide_short_help = true)]
     broker_names: Vec<String>,
     #[command(flatten)]
+    id_flag: IdFlag,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -96,7 +98,7 @@ impl Subscribe {
         wanted.topics = topics;
         wanted.partitions = self.partitions.into_iter().map(|partition| (partition, None)).collect();
         let (sender, mut failed) = mpsc::channel(1);
-        let printer = printer(self.connection.format, sender);
+        let printer = printer(self.id_flag.style(self.connection.format), sender);
         let listeners = match url {
             Some(url) => {
                 let webhook = self.forward.open(url, &hqueue, &self.queue, &self.name).await?;
@@ -155,12 +157,12 @@ impl Subscribe {
 }
 
 /// Prints each message at once. What could not be printed is not consumed, and costs no attempt; the first error is sent.
-fn printer(format: Format, failed: mpsc::Sender<io::Error>) -> impl Fn(&Message) -> Result<(), ConsumeError> {
+fn printer(style: Style, failed: mpsc::Sender<io::Error>) -> impl Fn(&Message) -> Result<(), ConsumeError> {
     move |message| {
         // Whoever reads may be slow: other tasks go on meanwhile.
         let printed = tokio::task::block_in_place(|| {
             let mut line = Vec::with_capacity(message.value.len() + 100);
-            write_message(&mut line, format, message)?;
+            write_message(&mut line, style, message)?;
             let mut out = io::stdout().lock();
             out.write_all(&line)?;
             out.flush()

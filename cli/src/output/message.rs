@@ -6,34 +6,56 @@ use hqueue::{DeadLetter, Message, Placed};
 use hqueue_protocol::text::printable;
 use serde::Serialize;
 
-use super::escaped;
+use super::{Style, escaped};
 use crate::connection::Format;
 
 #[derive(Debug, Serialize)]
 struct PlacedLine {
     partition: i16,
     id: String,
+    job_id: String,
+}
+
+/// The job id of a message is optional, because programs store listed messages again, and brokers before 0.1.6 refuse the field.
+#[derive(Debug, Serialize)]
+struct WithJobId<T> {
+    #[serde(flatten)]
+    fields: T,
+    job_id: String,
 }
 
 /// `PARTITION ID`, or an object.
-pub(crate) fn write_placed(out: &mut impl Write, format: Format, placed: Placed) -> io::Result<()> {
+pub(crate) fn write_placed(out: &mut impl Write, style: Style, placed: Placed) -> io::Result<()> {
     let Placed { partition, id } = placed;
-    match format {
+    match style.format {
+        Format::Text if style.has_job_ids => writeln!(out, "{}", placed.job_id()),
         Format::Text => writeln!(out, "{partition} {id}"),
         Format::Json => {
-            serde_json::to_writer(&mut *out, &PlacedLine { partition, id: id.to_string() })?;
+            serde_json::to_writer(&mut *out, &PlacedLine { partition, id: id.to_string(), job_id: placed.job_id() })?;
             out.write_all(b"\n")
         }
     }
 }
 
 /// `PARTITION`, `ID`, `TOPIC` and `VALUE` with tabs between them, or an object.
-pub(crate) fn write_message(out: &mut impl Write, format: Format, message: &Message) -> io::Result<()> {
-    let Message { partition, id, topic, value, .. } = message;
-    if format == Format::Text {
-        return writeln!(out, "{partition}\t{id}\t{}\t{}", escaped(topic), escaped(value));
+pub(crate) fn write_message(out: &mut impl Write, style: Style, message: &Message) -> io::Result<()> {
+    if style.format == Format::Text {
+        write_id_columns(out, style, message)?;
+        return writeln!(out, "\t{}\t{}", escaped(&message.topic), escaped(&message.value));
     }
-    serde_json::to_writer(&mut *out, &to_json(message))?;
+    write_object(out, style, message, to_json(message))
+}
+
+fn write_id_columns(out: &mut impl Write, style: Style, message: &Message) -> io::Result<()> {
+    if style.has_job_ids { write!(out, "{}", message.job_id()) } else { write!(out, "{}\t{}", message.partition, message.id) }
+}
+
+fn write_object(out: &mut impl Write, style: Style, message: &Message, fields: impl Serialize) -> io::Result<()> {
+    if style.has_job_ids {
+        serde_json::to_writer(&mut *out, &WithJobId { fields, job_id: message.job_id() })?;
+    } else {
+        serde_json::to_writer(&mut *out, &fields)?;
+    }
     out.write_all(b"\n")
 }
 
@@ -42,22 +64,16 @@ fn to_json(Message { partition, id, topic, value, headers }: &Message) -> hqueue
 }
 
 /// `PARTITION`, `ID`, `ATTEMPTS`, `LAST ERROR`, `TOPIC` and `VALUE` with tabs between them, or an object.
-pub(crate) fn write_dead_letter(
-    out: &mut impl Write,
-    format: Format,
-    letter: &DeadLetter,
-    trace: Option<&str>,
-) -> io::Result<()> {
+pub(crate) fn write_dead_letter(out: &mut impl Write, style: Style, letter: &DeadLetter, trace: Option<&str>) -> io::Result<()> {
     let DeadLetter { message, attempts, last_error, since_ms } = letter;
-    if format == Format::Text {
-        let Message { partition, id, topic, value, .. } = message;
+    if style.format == Format::Text {
         let error = super::error_text(last_error);
-        writeln!(out, "{partition}\t{id}\t{attempts}\t{error}\t{}\t{}", escaped(topic), escaped(value))?;
+        write_id_columns(out, style, message)?;
+        writeln!(out, "\t{attempts}\t{error}\t{}\t{}", escaped(&message.topic), escaped(&message.value))?;
         return write_stack_trace(out, trace.unwrap_or_default());
     }
-    let line = hqueue_json::DeadLetter::new(to_json(message), *attempts, last_error, *since_ms).with_trace(trace);
-    serde_json::to_writer(&mut *out, &line)?;
-    out.write_all(b"\n")
+    let fields = hqueue_json::DeadLetter::new(to_json(message), *attempts, last_error, *since_ms).with_trace(trace);
+    write_object(out, style, message, fields)
 }
 
 /// Indents each line, and makes it safe for a terminal.
@@ -77,7 +93,7 @@ mod tests {
         let (topic, value) = (Bytes::from_static(topic), Bytes::from_static(value));
         let message = Message { partition: 3, id: MessageId::new(1_700_000_000_000, 12), topic, value, headers };
         let mut out = Vec::new();
-        write_message(&mut out, format, &message).unwrap();
+        write_message(&mut out, Style { format, has_job_ids: false }, &message).unwrap();
         String::from_utf8(out).unwrap()
     }
 
@@ -102,9 +118,11 @@ mod tests {
     #[test]
     fn where_a_message_went() {
         let placed = Placed { partition: 1, id: MessageId::new(5, 6) };
-        for (format, line) in [(Format::Text, "1 5:6\n"), (Format::Json, "{\"partition\":1,\"id\":\"5:6\"}\n")] {
+        for (format, line) in
+            [(Format::Text, "1 5:6\n"), (Format::Json, "{\"partition\":1,\"id\":\"5:6\",\"job_id\":\"1-5-6\"}\n")]
+        {
             let mut out = Vec::new();
-            write_placed(&mut out, format, placed).unwrap();
+            write_placed(&mut out, Style { format, has_job_ids: false }, placed).unwrap();
             assert_eq!(String::from_utf8(out).unwrap(), line);
         }
     }

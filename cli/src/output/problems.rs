@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use hqueue_protocol::JobId;
 use hqueue_protocol::generated::{TClusterStatus, TProblem, TQueueStatus, TSubscriptionStatus};
 
 use super::error_text;
@@ -30,6 +31,17 @@ impl Problems {
     pub(crate) fn of_subscribers(subscribers: &[TSubscriptionStatus]) -> Self {
         let all = subscribers.iter().filter_map(|status| status.problems.clone()).flatten().collect();
         Self { all, omitted: 0, names_queues: false }
+    }
+
+    /// Ends the text of each problem that names a message with its job id, if that `is_wanted`.
+    pub(crate) fn with_job_ids(mut self, is_wanted: bool) -> Self {
+        for problem in self.all.iter_mut().filter(|_| is_wanted) {
+            if let Some((partition, id)) = problem.partition.zip(problem.message_i_d.as_ref().and_then(|id| id.parse().ok())) {
+                let text = problem.text.take().unwrap_or_default();
+                problem.text = Some(format!("{text} (job {})", JobId::Stored { partition, id }));
+            }
+        }
+        self
     }
 
     /// Fails unless all of them are notices.

@@ -1103,10 +1103,12 @@ export interface components {
             error?: string | null;
             /** @description The first of the messages that the outcome applies to. */
             id: string;
+            /** @description The job id of the first message. */
+            job_id: string;
             last_id: string;
             /** Format: int32 */
             messages: number;
-            /** @description `delivered`, `failed`, `rejected` or `busy` */
+            /** @description `delivered`, `failed`, `rejected`, `busy` or `cut_off` */
             outcome: string;
             /** Format: int32 */
             partition: number;
@@ -1117,7 +1119,7 @@ export interface components {
              * @description The HTTP status, if a webhook responded.
              */
             status?: number | null;
-            /** @description The topic of the first message, if the attempt did not succeed. */
+            /** @description The topic of the first message or, for a success, of the one that the query names. Absent if it cannot be read. */
             topic?: string | null;
             /** @description The stack trace that the consumer sent. Only the newest failures keep theirs. */
             trace?: string | null;
@@ -1146,6 +1148,8 @@ export interface components {
             cause: string;
             /** @description The oldest such message. */
             id: string;
+            /** @description The job id of the oldest one. */
+            job_id: string;
             /**
              * Format: int64
              * @description The number of such messages.
@@ -1192,7 +1196,7 @@ export interface components {
              */
             duration_ms?: number | null;
             endpoint: string;
-            /** @description `delivered`, `failed`, `rejected` or `busy` */
+            /** @description `delivered`, `failed`, `rejected`, `busy` or `cut_off` */
             outcome?: string | null;
             result: string;
             /**
@@ -1354,6 +1358,8 @@ export interface components {
             };
         };
         DelayedMessages: {
+            /** @description In the order of the messages. */
+            job_ids: string[];
             /** @description They get their ids when they are released. */
             messages: components["schemas"]["MessageContent"][];
             /** @description The put has further messages, beyond `limit` or 1 MiB. */
@@ -1373,6 +1379,8 @@ export interface components {
             deliver_at: string;
             every?: string | null;
             handle: string;
+            /** @description The job id of the first message, which is the handle. Its message N has `HANDLE.N`. */
+            job_id: string;
             key?: string | null;
             /** @description Takes the place of a key that is not UTF-8. */
             key_base64?: string | null;
@@ -1537,6 +1545,7 @@ export interface components {
             due_at?: string | null;
             error?: string | null;
             id: string;
+            job_id: string;
             key?: string | null;
             /**
              * Format: int64
@@ -1746,6 +1755,8 @@ export interface components {
             } | null;
             /** @description Ignored: the broker assigns ids. */
             id?: string | null;
+            /** @description Ignored, like `id`. */
+            job_id?: string | null;
             /** @description Ignored, so that a listed dead letter can be stored again. */
             last_error?: string | null;
             /**
@@ -2301,6 +2312,8 @@ export interface components {
             endpoint?: string | null;
             error?: string | null;
             error_time?: string | null;
+            /** @description The job id of the message that `message_id` names. */
+            job_id?: string | null;
             /** @description Without a `consume` grant, each is `(hidden)`. */
             keys?: string[] | null;
             /** @description New kinds may be added. */
@@ -2490,6 +2503,7 @@ export interface components {
             finished: number;
             last_error?: string | null;
             last_error_id?: string | null;
+            last_error_job_id?: string | null;
             /** Format: int32 */
             last_error_partition?: number | null;
             last_error_time?: string | null;
@@ -3736,6 +3750,8 @@ export interface operations {
         responses: {
             200: {
                 headers: {
+                    /** @description The message's job id */
+                    "hq-job-id"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -4092,12 +4108,12 @@ export interface operations {
     list_attempts: {
         parameters: {
             query?: {
-                /** @description `delivered`, `failed`, `rejected` or `busy` */
+                /** @description `delivered`, `failed`, `rejected`, `busy` or `cut_off` */
                 outcome?: string[];
                 partition?: number;
                 /** @description A job id, a message id, or the `webhook-id` of a request. */
                 id?: string;
-                /** @description Only attempts that did not succeed have a topic. */
+                /** @description Only unsuccessful calls whose first message has this topic. With the outcome `delivered`, the successes that carried it. */
                 topic?: string;
                 limit?: number;
                 /** @description The `next_cursor` of the previous page. Keep the other parameters the same. */

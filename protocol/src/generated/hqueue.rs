@@ -6555,7 +6555,7 @@ pub struct TAttemptQuery {
   pub id: Option<String>,
   /// 1 to 1,000. The default is 100.
   pub limit: Option<i32>,
-  /// Only the attempts that name this topic.
+  /// Only unsuccessful calls whose first message has this topic. With the outcome delivered, the successes that carried it.
   pub topic: Option<Vec<u8>>,
   /// The nextCursor of the previous page. The rest of the query should be the same.
   pub cursor: Option<String>,
@@ -6709,7 +6709,7 @@ pub struct TAttempt {
   /// The attempt number of the first message. It repeats after a call that did not count against the message.
   pub attempt: Option<i32>,
   pub endpoint: Option<String>,
-  /// delivered, failed, rejected or busy. New values may be added.
+  /// delivered, failed, rejected, busy or cut_off (its worker was stopped). New values may be added.
   pub outcome: Option<String>,
   /// The HTTP status, if a webhook responded.
   pub status: Option<i32>,
@@ -6719,14 +6719,16 @@ pub struct TAttempt {
   pub webhook_i_d: Option<String>,
   /// A redrive or a resend made the call.
   pub redelivery: Option<bool>,
-  /// The topic of the first message, if the attempt did not succeed.
+  /// The topic of the first message or, for a success, of the one that the query names. Up to 0.1.5, a success has none.
   pub topic: Option<Vec<u8>>,
   /// The stack trace that the consumer sent. Only the newest failures keep theirs. It is left out for a caller that may not consume.
   pub trace: Option<String>,
+  /// The job id of the first message. A broker before 0.1.6 leaves it out.
+  pub job_i_d: Option<String>,
 }
 
 impl TAttempt {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15>(time_ms: F1, partition: F2, first: F3, last: F4, messages: F5, attempt: F6, endpoint: F7, outcome: F8, status: F9, duration_ms: F10, error: F11, webhook_i_d: F12, redelivery: F13, topic: F14, trace: F15) -> TAttempt where F1: Into<Option<i64>>, F2: Into<Option<i16>>, F3: Into<Option<TMessageID>>, F4: Into<Option<TMessageID>>, F5: Into<Option<i32>>, F6: Into<Option<i32>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<String>>, F12: Into<Option<String>>, F13: Into<Option<bool>>, F14: Into<Option<Vec<u8>>>, F15: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16>(time_ms: F1, partition: F2, first: F3, last: F4, messages: F5, attempt: F6, endpoint: F7, outcome: F8, status: F9, duration_ms: F10, error: F11, webhook_i_d: F12, redelivery: F13, topic: F14, trace: F15, job_i_d: F16) -> TAttempt where F1: Into<Option<i64>>, F2: Into<Option<i16>>, F3: Into<Option<TMessageID>>, F4: Into<Option<TMessageID>>, F5: Into<Option<i32>>, F6: Into<Option<i32>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<String>>, F12: Into<Option<String>>, F13: Into<Option<bool>>, F14: Into<Option<Vec<u8>>>, F15: Into<Option<String>>, F16: Into<Option<String>> {
     TAttempt {
       time_ms: time_ms.into(),
       partition: partition.into(),
@@ -6743,6 +6745,7 @@ impl TAttempt {
       redelivery: redelivery.into(),
       topic: topic.into(),
       trace: trace.into(),
+      job_i_d: job_i_d.into(),
     }
   }
 }
@@ -6765,6 +6768,7 @@ impl TSerializable for TAttempt {
     let mut f_13: Option<bool> = Some(false);
     let mut f_14: Option<Vec<u8>> = None;
     let mut f_15: Option<String> = None;
+    let mut f_16: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -6832,6 +6836,10 @@ impl TSerializable for TAttempt {
           let val = i_prot.read_string()?;
           f_15 = Some(val);
         },
+        16 => {
+          let val = i_prot.read_string()?;
+          f_16 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -6855,6 +6863,7 @@ impl TSerializable for TAttempt {
       redelivery: f_13,
       topic: f_14,
       trace: f_15,
+      job_i_d: f_16,
     };
     Ok(ret)
   }
@@ -6936,6 +6945,11 @@ impl TSerializable for TAttempt {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.job_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("jobID", TType::String, 16))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -6959,6 +6973,7 @@ impl Default for TAttempt {
       redelivery: Some(false),
       topic: Some(Vec::new()),
       trace: Some("".to_owned()),
+      job_i_d: Some("".to_owned()),
     }
   }
 }
@@ -7122,10 +7137,12 @@ pub struct TJob {
   pub messages: Option<i64>,
   /// The start of its value, for display. Left out for a caller that may not consume.
   pub arguments: Option<Vec<u8>>,
+  /// Absent if the message is no longer stored, or is on a broker before 0.1.6.
+  pub job_i_d: Option<String>,
 }
 
 impl TJob {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(partition: F1, id: F2, topic: F3, key: F4, attempt: F5, worker: F6, running_ms: F7, due_ms: F8, reason: F9, error: F10, messages: F11, arguments: F12) -> TJob where F1: Into<Option<i16>>, F2: Into<Option<TMessageID>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i32>>, F6: Into<Option<String>>, F7: Into<Option<i64>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<Vec<u8>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13>(partition: F1, id: F2, topic: F3, key: F4, attempt: F5, worker: F6, running_ms: F7, due_ms: F8, reason: F9, error: F10, messages: F11, arguments: F12, job_i_d: F13) -> TJob where F1: Into<Option<i16>>, F2: Into<Option<TMessageID>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i32>>, F6: Into<Option<String>>, F7: Into<Option<i64>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<Vec<u8>>>, F13: Into<Option<String>> {
     TJob {
       partition: partition.into(),
       id: id.into(),
@@ -7139,6 +7156,7 @@ impl TJob {
       error: error.into(),
       messages: messages.into(),
       arguments: arguments.into(),
+      job_i_d: job_i_d.into(),
     }
   }
 }
@@ -7158,6 +7176,7 @@ impl TSerializable for TJob {
     let mut f_10: Option<String> = None;
     let mut f_11: Option<i64> = Some(0);
     let mut f_12: Option<Vec<u8>> = None;
+    let mut f_13: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -7213,6 +7232,10 @@ impl TSerializable for TJob {
           let val = i_prot.read_bytes()?;
           f_12 = Some(val);
         },
+        13 => {
+          let val = i_prot.read_string()?;
+          f_13 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -7233,6 +7256,7 @@ impl TSerializable for TJob {
       error: f_10,
       messages: f_11,
       arguments: f_12,
+      job_i_d: f_13,
     };
     Ok(ret)
   }
@@ -7299,6 +7323,11 @@ impl TSerializable for TJob {
       o_prot.write_bytes(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.job_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("jobID", TType::String, 13))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7319,6 +7348,7 @@ impl Default for TJob {
       error: Some("".to_owned()),
       messages: Some(0),
       arguments: Some(Vec::new()),
+      job_i_d: Some("".to_owned()),
     }
   }
 }

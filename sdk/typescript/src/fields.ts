@@ -362,6 +362,7 @@ export const ATTEMPT_WEBHOOK_ID = 12;
 export const ATTEMPT_REDELIVERY = 13;
 export const ATTEMPT_TOPIC = 14;
 export const ATTEMPT_TRACE = 15;
+export const ATTEMPT_JOB_ID = 16;
 
 // TAttempts
 export const ATTEMPTS_ATTEMPTS = 1;
@@ -382,6 +383,7 @@ export const JOB_REASON = 9;
 export const JOB_ERROR = 10;
 export const JOB_MESSAGES = 11;
 export const JOB_ARGUMENTS = 12;
+export const JOB_JOB_ID = 13;
 
 // TJobs
 export const JOBS_RUNNING = 1;

@@ -11,6 +11,7 @@ use hqueue_protocol::{JobId, rpc};
 use uuid::Uuid;
 
 use super::explain_delayed::DelayedExplainer;
+use super::job_ids;
 use super::messages::MessageAdmin;
 use crate::api::RequestContext;
 use crate::api::context::Context;
@@ -86,7 +87,8 @@ impl Attempts {
             self.retain_carriers(context, &args, id, &mut attempts).await;
         }
         let next = end_page(&mut attempts, limit).map(|cursor| cursor.to_string());
-        let attempts: Vec<_> = attempts.into_iter().map(|attempt| to_wire(queue.uid, attempt)).collect();
+        let mut attempts: Vec<_> = attempts.into_iter().map(|attempt| to_wire(queue.uid, attempt)).collect();
+        job_ids::add_to_attempts(&self.broker.router, &queue, &mut attempts).await;
         Ok(TAttempts::new(attempts, next.is_some(), warnings, next))
     }
 
@@ -208,5 +210,6 @@ fn to_wire(queue: Uuid, attempt: Attempt) -> TAttempt {
         redelivery: Some(attempt.is_redelivery),
         topic: attempt.topic.map(String::into_bytes),
         trace: attempt.trace,
+        job_i_d: None,
     }
 }

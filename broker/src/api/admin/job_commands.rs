@@ -19,7 +19,7 @@ use crate::peer::Access;
 use crate::peer::calls::{InterruptOwnedKey, SkipOwnedKey};
 use crate::refusal::Refusal;
 use crate::subscription::{Commands, Interrupted, KeyUnskippable, Uninterrupted};
-use crate::wire::{read_id, to_i64};
+use crate::wire::{job_id, read_id, to_i64};
 
 #[derive(Debug)]
 pub struct JobCommands {
@@ -47,7 +47,7 @@ impl JobCommands {
         let message = only_message(&slice)?;
         let result = Box::pin(Commands(&worker).interrupt(&message, args.dry_run)).await.map_err(|why| place.refusal(why))?;
         if !args.dry_run && result.messages > 0 {
-            tracing::info!(queue = %queue.name, subscriber, partition, %id, "message interrupted by command");
+            tracing::info!(queue = %queue.name, subscriber, partition, %id, job_id = %job_id(&message), "message interrupted by command");
         }
         Ok(to_wire(result))
     }
@@ -69,7 +69,7 @@ impl JobCommands {
         let was_waiting = resumed.ok_or_else(|| place.refusal(KeyUnskippable::NotYet.into()))?;
         if was_waiting {
             self.broker.checkpoints.write_now(&worker).await;
-            tracing::info!(queue = %queue.name, subscriber, partition, %id, "message resumed");
+            tracing::info!(queue = %queue.name, subscriber, partition, %id, job_id = %job_id(&message), "message resumed");
         }
         Ok(TEndedWaits::new(i64::from(was_waiting), true))
     }

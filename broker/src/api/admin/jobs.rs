@@ -11,6 +11,7 @@ use hqueue_protocol::rpc;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::job_ids;
 use super::place::PEER_TIMEOUT;
 use super::selector::read_selector;
 use crate::api::RequestContext;
@@ -20,10 +21,11 @@ use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::partition::{Found, look_up};
 use crate::peer::calls::ReadJobs;
+use crate::peer::job_calls::{FindDelayedJobs, JobIds};
 use crate::peer::{Access, Route, ask_all, ask_all_within};
 use crate::refusal::Refusal;
 use crate::subscription::{FoundJobs, Job, Jobs, Selected, Stage, SubscriptionWorker, list_jobs};
-use crate::wire::{to_i32, to_i64, wire_id};
+use crate::wire::{job_id, to_i32, to_i64, wire_id};
 
 pub const MAX_LIMIT: usize = 1000;
 /// A search starts on no further partition after this time. One takes up to 12 s, and a client waits for 30 s.
@@ -109,6 +111,11 @@ impl JobLists {
         })
     }
 
+    pub async fn find_delayed_local(&self, _: RequestContext, question: FindDelayedJobs) -> Result<JobIds, Refusal> {
+        let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
+        job_ids::find_delayed(&queue, question.messages).await
+    }
+
     pub async fn list_local(&self, _: RequestContext, mut question: ReadJobs) -> Result<FoundJobs, Refusal> {
         question.limit = question.limit.min(MAX_LIMIT);
         let ReadJobs { limit, selector, .. } = &question;
@@ -185,6 +192,7 @@ async fn describe(queue: &Queue, mut job: Job, selector: &JobSelector) -> Option
     if let Ok(Found::Stored(slice)) = look_up(&*queue.store, job.partition, job.id.into()).await
         && let Some(Ok(message)) = slice.messages().next()
     {
+        job.job_id = Some(job_id(&message).to_string());
         job.topic = Some(cut(message.topic));
         job.key = message.header(KEY_HEADER).filter(|key| !is_invented(key)).map(cut);
         job.arguments = Some(message.value).filter(|value| !value.is_empty()).map(cut);
@@ -222,5 +230,6 @@ fn to_wire(job: Job) -> TJob {
         error: job.error,
         messages: Some(to_i64(job.messages)),
         arguments: job.arguments,
+        job_i_d: job.job_id,
     }
 }

@@ -7,7 +7,7 @@ use hqueue_protocol::generated::{
     TDeadLetterID, TErrorCode, TExplanation, TKeptLetter, TMessageID, TOffered, TRedriven, TResent,
 };
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::rpc;
+use hqueue_protocol::{JobId, rpc};
 use tokio::time::timeout;
 
 use crate::api::RequestContext;
@@ -95,7 +95,8 @@ impl MessageAdmin {
             Err(Unskippable::NotStored(reason)) => return Err(Refusal::busy(format!("the dead letter is not stored: {reason}"))),
         };
         self.broker.checkpoints.write_now(&worker).await;
-        tracing::info!(queue = %queue.name, subscriber = name, partition, %id, "message skipped by command");
+        let job_id = JobId::Stored { partition, id };
+        tracing::info!(queue = %queue.name, subscriber = name, partition, %id, %job_id, "message skipped by command");
         Ok(wire_id(id))
     }
 

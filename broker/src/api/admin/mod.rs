@@ -11,6 +11,7 @@ pub mod delayed_jobs;
 pub mod explain_delayed;
 mod former_counts;
 pub mod job_commands;
+mod job_ids;
 pub mod job_status;
 pub mod jobs;
 pub mod leftovers;

@@ -120,7 +120,7 @@ impl JobChanges {
             if outcome.is_cancelled() && *verb == Verb::Cancel && may_have_letter(&outcome) {
                 continue;
             } else if is_applied {
-                tracing::debug!(queue = question.queue, subscriber, %job, ?verb, "job changed by command");
+                tracing::debug!(queue = question.queue, subscriber, job_id = %job, ?verb, "job changed by command");
             }
             return Ok(ChangedJob { is_applied, status: outcome.into_wire(job.to_string()) });
         }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hqueue_protocol::JobId;
 use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
+use hqueue_storage::delayed::HEADER;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -222,14 +224,21 @@ impl<'a> Driver<'a> {
         for (id, origin, mut letter) in self.read(letters, &ended).await? {
             let Some(Stage::Ended(ending)) = self.window.places.get(&origin).map(|place| &place.stage) else { continue };
             apply_ending(&mut letter, ending, letters.store.now().earliest_ms);
-            dead.extend(ending.wait.is_none().then(|| (origin, letter_format::attempts_and_error(&letter))));
+            if ending.wait.is_none() {
+                let stamp = letter.headers.as_ref().and_then(|headers| headers.get(HEADER));
+                let job_id = JobId::of_message(origin.0, origin.1, stamp.map(Vec::as_slice));
+                dead.push((origin, job_id, letter_format::attempts_and_error(&letter)));
+            }
             copies.push((id, letter));
         }
         store::replace(letters, copies).await?;
-        for ((partition, id), (attempts, error)) in dead {
+        for ((partition, id), job_id, (attempts, error)) in dead {
             let (queue, subscriber) = (self.queue, self.subscriber);
             let error = without_excerpt(&error);
-            tracing::warn!(queue, subscriber, partition, %id, attempts, count = 1, event = "dead_lettered", "dead-lettered: {error}");
+            tracing::warn!(
+                queue, subscriber, partition, %id, attempts, count = 1, event = "dead_lettered", %job_id,
+                "dead-lettered: {error}"
+            );
         }
         Ok(true)
     }

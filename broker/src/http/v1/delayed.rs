@@ -7,8 +7,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hqueue_json::{CancelledJobs, DelayedPut, Message};
 use hqueue_protocol::generated::TJobSelector;
-use hqueue_protocol::rpc;
+use hqueue_protocol::{JobId, rpc};
 use hqueue_security::Action;
+use hqueue_storage::delayed::{HEADER, Handle};
 use serde::{Deserialize, Serialize};
 
 use super::extract::{
@@ -134,6 +135,8 @@ struct DelayedMessages {
     /// They get their ids when they are released.
     #[cfg_attr(test, schema(value_type = Vec<MessageContent>))]
     messages: Vec<serde_json::Value>,
+    /// In the order of the messages.
+    job_ids: Vec<String>,
     /// The put has further messages, beyond `limit` or 1 MiB.
     more: bool,
 }
@@ -170,17 +173,20 @@ async fn read_delayed(
     Query(query): Query<ReadQuery>,
 ) -> Result<Json<DelayedMessages>> {
     let context = client.caller.authorize_read("readDelayed", Action::Consume, Some(&queue))?;
+    let partition = handle.parse::<Handle>().map_err(Refusal::invalid)?.partition();
     let question = ReadDelayed { queue, handle, limit: page_size(query.limit)?.into(), skip: 0 };
     let found = client.backend.api.delayed().read(context, question).await?;
     let (more, mut messages) = (found.more, Vec::new());
+    let mut job_ids = Vec::new();
     for stored in found.decode()?.messages() {
         let stored = stored.map_err(Refusal::failed)?;
+        job_ids.push(JobId::of_message(partition, stored.id, stored.header(HEADER)).to_string());
         let message = Message::new(stored.partition, stored.id, stored.topic, stored.value, stored.headers());
         let mut json = serde_json::to_value(message).map_err(Refusal::failed)?;
         json.as_object_mut().into_iter().for_each(|fields| fields.retain(|name, _| name != "id" && name != "partition"));
         messages.push(json);
     }
-    Ok(Json(DelayedMessages { messages, more }))
+    Ok(Json(DelayedMessages { messages, job_ids, more }))
 }
 
 /// Cancel a delayed put

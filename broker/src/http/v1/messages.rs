@@ -164,14 +164,14 @@ struct MessagePath {
     get,
     path = "/queues/{queue}/partitions/{partition}/messages/{id}",
     params(MessagePath),
-    responses((status = 200, body = Message))
+    responses((status = 200, body = Message, headers(("hq-job-id" = String, description = "The message's job id"))))
 ))]
 async fn get_message(client: Client, Path(path): Path<MessagePath>, _: NoQuery) -> Result<Response> {
     let (id, partition) = (parse::<MessageId>("id", &path.id)?, path.partition);
     let (from, to) = (Some(Position::Id(id)), Some(Position::Id(id.successor())));
     let query = BrowseQuery { queue: path.queue, partitions: vec![partition], from, to, limit: 1, ..BrowseQuery::default() };
     match browse(&client, query).await?.messages.first() {
-        Some(message) => Ok(Json(Message::from(message)).into_response()),
+        Some(message) => Ok(([("hq-job-id", job_id(message))], Json(Message::from(message))).into_response()),
         None => Err(Refusal::not_found(format!("partition {partition} has no message {id}")).into()),
     }
 }

@@ -20,6 +20,7 @@ pub struct Job {
     pub error: Option<String>,
     /// The start of its value.
     pub arguments: Option<Vec<u8>>,
+    pub job_id: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,7 +58,18 @@ pub struct FoundJobs {
 
 impl Job {
     pub fn new(partition: i16, id: impl Into<IdPair>, attempt: u32, messages: u64, stage: Stage) -> Self {
-        Self { partition, id: id.into(), attempt, messages, stage, topic: None, key: None, error: None, arguments: None }
+        Self {
+            partition,
+            id: id.into(),
+            attempt,
+            messages,
+            stage,
+            topic: None,
+            key: None,
+            error: None,
+            arguments: None,
+            job_id: None,
+        }
     }
 
     /// The longest running job comes first, and the waiting one that is due next.

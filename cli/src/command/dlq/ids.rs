@@ -109,6 +109,12 @@ fn parse_line(line: &str) -> Option<Vec<Entry>> {
         let listed: Listed = serde_json::from_str(line).ok()?;
         return Some(vec![(listed.id.parse().ok()?, listed.partition)]);
     }
+    // With --job-ids, a line of the list has the job id, the attempts, the error and the topic. Its value may be empty.
+    if let [job, attempts, _, _, ..] = line.split('\t').collect::<Vec<_>>()[..]
+        && let (Ok(job), Ok(_)) = (job.parse(), attempts.parse::<u32>())
+    {
+        return Some(vec![(IdOrJob::Job(job), None)]);
+    }
     // In the text form of the list, only the first two columns identify the dead letter.
     let is_listed = line.split('\t').nth(2).is_some_and(|attempts| attempts.parse::<u32>().is_ok());
     let words = line.split([' ', '\t', ',']).filter(|word| !word.is_empty()).take(if is_listed { 2 } else { usize::MAX });
@@ -135,6 +141,8 @@ mod tests {
         for line in ["3 17:0", "3\t17:0\t2\terror 18:1\ttopic\t18:1", r#"{"partition":3,"id":"17:0","value":"18:1"}"#] {
             assert_eq!(parse_line(line), Some(vec![(a(), Some(3))]), "{line}");
         }
+        let job = IdOrJob::Job("3-17-0".parse().unwrap());
+        assert_eq!(parse_line("3-17-0\t2\t18:1\ttopic"), Some(vec![(job, None)]));
         for line in ["3", "null", "17:0 and", "{", "{}", "1700000000000"] {
             assert_eq!(parse_line(line), None, "{line}");
         }

@@ -20,7 +20,7 @@ use super::selector::including_set_aside;
 use crate::confirm::{COUNT_TIME, Confirm};
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{damage, partitions, print_json, write_dead_letter};
+use crate::output::{IdFlag, damage, partitions, print_json, write_dead_letter};
 use crate::progress;
 use crate::stderr::{say, warn};
 use crate::values;
@@ -68,6 +68,8 @@ pub(crate) struct Dlq {
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
+    id_flag: IdFlag,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -89,6 +91,7 @@ impl Dlq {
             }
             Action::List => self.list().await,
             _ if self.trace => Err(Failure::Usage("--trace applies only to list".to_owned())),
+            _ if self.id_flag.job_ids => Err(Failure::usage("--job-ids applies only to list")),
             Action::Redrive => self.redrive().await,
             Action::Drop => self.drop().await,
         }
@@ -98,7 +101,7 @@ impl Dlq {
         let mut out = BufWriter::new(io::stdout());
         let shows_traces = self.trace || self.connection.is_json();
         self.read(&self.connection.open().await?, |letter, trace| {
-            write_dead_letter(&mut out, self.connection.format, letter, trace.filter(|_| shows_traces))
+            write_dead_letter(&mut out, self.id_flag.style(self.connection.format), letter, trace.filter(|_| shows_traces))
         })
         .await?;
         Ok(out.flush()?)

@@ -23,10 +23,10 @@ use tokio_util::sync::CancellationToken;
 
 use self::lines::{LineCheck, check_values};
 use self::publish::PublishFlags;
-use crate::connection::{Connection, Format};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
-use crate::output::write_placed;
+use crate::output::{IdFlag, Style, write_placed};
 use crate::progress;
 use crate::session::Session;
 use crate::stderr::warn;
@@ -95,6 +95,8 @@ pub(crate) struct Put {
     #[arg(last = true, value_name = "VALUE")]
     literal: Vec<OsString>,
     #[command(flatten)]
+    id_flag: IdFlag,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -114,7 +116,8 @@ impl Put {
         let queue = self.connection.open().await?.queue(&self.queue)?;
         let mut target = self.target(&blank);
         let mode = if self.raw { Mode::Raw } else { Mode::Text };
-        if let Some(publisher) = self.publish.publisher(&queue, &target, &blank, self.connection.is_json()) {
+        let style = self.id_flag.style(self.connection.format);
+        if let Some(publisher) = self.publish.publisher(&queue, &target, &blank, style) {
             return publisher.run(source, self.whole, mode).await;
         }
         let default = if matches!(source, Source::Given(_)) { Duration::ZERO } else { Producer::DEFAULT_RETRY_FOR };
@@ -123,7 +126,7 @@ impl Put {
             && values.len() > 1
         {
             if retry_for.is_zero() {
-                return put_together(&queue, target, &blank, values, self.connection.format).await;
+                return put_together(&queue, target, &blank, values, style).await;
             }
             if target == Target::Any {
                 target = Target::Partition(pick_partition(&queue).await?);
@@ -137,7 +140,7 @@ impl Put {
         };
         let failed = CancellationToken::new();
         let feeder = Feeder { producer: &producer, target, blank, sender, failed: failed.clone() };
-        let printer = Printer { producer: producer.clone(), format: self.connection.format, bar: bar.clone(), failed };
+        let printer = Printer { producer: producer.clone(), style, bar: bar.clone(), failed };
         let (fed, printed) = tokio::join!(feeder.feed(source, self.whole, mode), printer.print(receiver));
         bar.finish_and_clear();
         printed.and(fed)?;
@@ -215,17 +218,11 @@ impl Put {
 }
 
 /// Puts the values in one request, which the log store keeps or rejects as a whole.
-async fn put_together(
-    queue: &Queue,
-    target: Target,
-    blank: &NewMessage,
-    values: &[Bytes],
-    format: Format,
-) -> Result<(), Failure> {
+async fn put_together(queue: &Queue, target: Target, blank: &NewMessage, values: &[Bytes], style: Style) -> Result<(), Failure> {
     let messages: Vec<_> = values.iter().map(|value| NewMessage { value: value.clone(), ..blank.clone() }).collect();
     let (placed, mut out) = (queue.put_all(target, &messages).await?, BufWriter::new(io::stdout()));
     for id in placed.ids {
-        write_placed(&mut out, format, Placed { partition: placed.partition, id })?;
+        write_placed(&mut out, style, Placed { partition: placed.partition, id })?;
     }
     Ok(out.flush()?)
 }
@@ -307,7 +304,7 @@ async fn read_whole(reader: Box<dyn Read + Send>) -> Result<Bytes, Failure> {
 /// Prints where messages went, in order.
 struct Printer {
     producer: Producer,
-    format: Format,
+    style: Style,
     bar: ProgressBar,
     failed: CancellationToken,
 }
@@ -327,7 +324,7 @@ impl Printer {
             };
             match result {
                 Ok(placed) => {
-                    let written = out.as_mut().map_or(Ok(()), |out| write_placed(out, self.format, placed));
+                    let written = out.as_mut().map_or(Ok(()), |out| write_placed(out, self.style, placed));
                     if written.is_err() {
                         out = None;
                     }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use clap::Args;
-use hqueue::{NewMessage, PublishOptions, Published, Queue, Target};
+use hqueue::{NewMessage, Placed, PublishOptions, Published, Queue, Target};
 use hqueue_protocol::limits::{MAX_IDEMPOTENCY_KEY_BYTES, MAX_REQUEST_BYTES};
 use hqueue_protocol::values::due_time;
 use serde_json::json;
@@ -15,8 +15,10 @@ use super::lines::LineCheck;
 use super::naming::NamingFlags;
 use super::{Source, read_whole};
 use crate::confirm::done;
+use crate::connection::Format;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
+use crate::output::Style;
 use crate::stderr::{say, warn};
 
 /// Delayed lines without an idempotency key are sent at this size, or after `LINGER`. Tiny messages grow sevenfold when stored.
@@ -49,7 +51,7 @@ pub(super) struct PublishFlags {
 
 impl PublishFlags {
     /// `None` for a plain put.
-    pub(super) fn publisher(&self, queue: &Queue, target: &Target, blank: &NewMessage, is_json: bool) -> Option<Publisher> {
+    pub(super) fn publisher(&self, queue: &Queue, target: &Target, blank: &NewMessage, style: Style) -> Option<Publisher> {
         if self.idempotency_key.as_ref().is_some_and(|key| key.trim() != key) {
             warn("the whitespace around the idempotency key is part of it");
         }
@@ -71,7 +73,8 @@ impl PublishFlags {
             is_single: self.idempotency_key.is_some() || self.naming.is_named(),
             is_named: self.naming.is_named(),
             keeps_partition: false,
-            is_json,
+            is_json: style.format == Format::Json,
+            has_job_ids: style.has_job_ids,
             batch: Vec::new(),
             bytes: 0,
             stored: 0,
@@ -105,6 +108,7 @@ pub(super) struct Publisher {
     /// Later requests go to the partition of the first.
     keeps_partition: bool,
     is_json: bool,
+    has_job_ids: bool,
     batch: Vec<NewMessage>,
     bytes: usize,
     stored: usize,
@@ -197,12 +201,17 @@ impl Publisher {
         }
         let mut out = BufWriter::new(io::stdout());
         let (messages, due) = (self.batch.len(), deliver_at_ms.map(hqueue_json::rfc3339));
-        for name in ids.iter().map(ToString::to_string).chain(handle) {
+        let stored = ids.iter().map(|&id| (id.to_string(), Placed { partition, id }.job_id()));
+        for (name, job_id) in stored.chain(handle.map(|handle| (handle.clone(), handle))) {
             let line = match &due {
+                _ if !self.is_json && self.has_job_ids => job_id,
                 _ if !self.is_json => format!("{partition} {name}"),
-                None => json!({"partition": partition, "id": name, "duplicate": duplicate}).to_string(),
+                None => json!({"partition": partition, "id": name, "job_id": job_id, "duplicate": duplicate}).to_string(),
                 Some(due) => {
-                    let mut result = json!({"partition": partition, "handle": name, "deliver_at": due, "messages": messages, "duplicate": duplicate});
+                    let mut result = json!({
+                        "partition": partition, "handle": name, "job_id": job_id, "deliver_at": due, "messages": messages,
+                        "duplicate": duplicate
+                    });
                     if let Some(fields) = result.as_object_mut().filter(|_| self.is_named) {
                         fields.insert("replaced".to_owned(), replaced.into());
                     }

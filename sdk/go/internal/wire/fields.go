@@ -440,6 +440,7 @@ const (
 	AttemptRedelivery = 13
 	AttemptTopic      = 14
 	AttemptTrace      = 15
+	AttemptJobID      = 16
 )
 
 // TAttempts
@@ -464,6 +465,7 @@ const (
 	JobError     = 10
 	JobMessages  = 11
 	JobArguments = 12
+	JobJobID     = 13
 )
 
 // TJobs

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hqueue_delivery::{Action, Demand, Event, Letter, MessageState, Need, TopicId};
+use hqueue_protocol::JobId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::StoreError;
 use tokio::time::{sleep, timeout};
@@ -21,6 +22,7 @@ use crate::subscription::worker::context::WorkerContext;
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 use crate::webhook::without_excerpt;
+use crate::wire::job_id;
 
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// A write that takes longer returns its share of the budget, which other subscriptions may be waiting for.
@@ -46,9 +48,8 @@ struct LetterBatch {
 }
 
 /// What becomes of a condemned message, with its topic.
-#[derive(Clone, Copy)]
 enum Fate {
-    Letter(TopicId),
+    Letter(TopicId, JobId),
     Cancelled(TopicId),
     Gone,
 }
@@ -133,13 +134,13 @@ fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, 
         if state.is_closed() || state.delivery.details().state_of(id) != Some(MessageState::DeadLettering) {
             continue;
         }
-        if let Fate::Letter(topic) = fate {
+        if let Fate::Letter(topic, job) = fate {
             if let Some(skip) = state.letters.skip.take_if(|skip| skip.0 == id) {
                 // The requester may have timed out.
                 let _ = skip.1.send(Ok(()));
             }
             state.handle_with(Event::DeadLettered(id), Circumstances::Letter(letter, topic));
-            stored.push(letter);
+            stored.push((letter, job));
         } else if let Fate::Cancelled(topic) = fate {
             state.handle(Event::LetterCancelled(id, topic));
             // It says nothing about the dead-letter queue.
@@ -151,10 +152,10 @@ fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, 
     }
     let Reporter { queue, name: subscriber, .. } = &*context.reporter;
     // A message that has failed gets a line of its own. Those that were never tried share one.
-    for group in stored.chunk_by(|one, next| one.attempts == 0 && next.attempts == 0 && one.error == next.error) {
-        let Some(Letter { id, attempts, error }) = group.first() else { continue };
+    for group in stored.chunk_by(|(one, _), (next, _)| one.attempts == 0 && next.attempts == 0 && one.error == next.error) {
+        let Some((Letter { id, attempts, error }, job_id)) = group.first() else { continue };
         tracing::warn!(
-            queue, subscriber, partition, %id, attempts, count = group.len(), event = "dead_lettered",
+            queue, subscriber, partition, %id, attempts, count = group.len(), event = "dead_lettered", %job_id,
             "dead-lettered: {}", without_excerpt(error)
         );
     }
@@ -237,8 +238,9 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
             break;
         }
         batch.bytes += bytes;
-        let topic = message.messages().flatten().next().map(|message| message.topic);
-        batch.fates.push(Fate::Letter(context.reporter.tasks.admit(topic.unwrap_or_default())));
+        let described = message.messages().flatten().next().map(|stored| (stored.topic, job_id(&stored)));
+        let (topic, job) = described.unwrap_or((&[], JobId::Stored { partition, id: letter.id }));
+        batch.fates.push(Fate::Letter(context.reporter.tasks.admit(topic), job));
         batch.letters.push(DeadLetter {
             queue: context.reporter.queue.clone(),
             subscriber: context.reporter.name.clone(),

@@ -366,6 +366,7 @@ final class FieldIds {
   static final int ATTEMPT_REDELIVERY = 13;
   static final int ATTEMPT_TOPIC = 14;
   static final int ATTEMPT_TRACE = 15;
+  static final int ATTEMPT_JOB_ID = 16;
 
   // TAttempts
   static final int ATTEMPTS_ATTEMPTS = 1;
@@ -386,6 +387,7 @@ final class FieldIds {
   static final int JOB_ERROR = 10;
   static final int JOB_MESSAGES = 11;
   static final int JOB_ARGUMENTS = 12;
+  static final int JOB_JOB_ID = 13;
 
   // TJobs
   static final int JOBS_RUNNING = 1;
