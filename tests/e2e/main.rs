@@ -56,6 +56,7 @@ mod interrupt;
 mod isolation;
 mod job_changes;
 mod job_ids;
+mod job_runs;
 mod jobs;
 mod key_ordering;
 mod lookups;

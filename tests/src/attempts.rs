@@ -36,6 +36,11 @@ pub fn list_and_repair_through_any_broker(brokers: &mut [Broker]) {
     brokers[1].stop();
     brokers[1].restart();
     wait("the failures of both brokers are listed", PATIENCE, || attempts(&brokers[0], &["--outcome", "rejected"]) == rejected);
+    let topic = text(&rejected[0]["topic"]);
+    let successes = attempts(&brokers[0], &["--outcome", "delivered"]);
+    assert!(successes.len() == 4 && successes.iter().all(|attempt| attempt["topic"] == topic), "{successes:?}");
+    assert_eq!(attempts(&brokers[1], &["--outcome", "delivered", "--topic", topic]), successes);
+    assert_eq!(attempts(&brokers[1], &["--topic", topic]), rejected);
     for letter in &rejected {
         let path = format!("queues/q/partitions/{}/messages/{}/explain", letter["partition"], text(&letter["id"]));
         let state = || Http::new(&brokers[0]).send("GET", &path, "").body;

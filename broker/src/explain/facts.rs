@@ -6,7 +6,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
 use crate::peer::calls::FormerLetter;
-use crate::subscription::{CallResult, LogEntry, Obstacle, Standing, What};
+use crate::subscription::{Call, CallResult, LogEntry, Obstacle, Standing, What};
 use crate::time::Moment;
 
 /// What is known of a message and one subscription, at one moment or nearly so.
@@ -38,6 +38,10 @@ pub(super) struct Facts {
     pub(super) endpoint: Option<Arc<str>>,
     /// That does not answer at present.
     pub(super) endpoint_is_away: bool,
+    /// It has asked not to be called until a later time.
+    pub(super) endpoint_is_busy: bool,
+    /// Every slot that could run its task has a job.
+    pub(super) slots_are_full: bool,
     pub(super) is_failing: bool,
     pub(super) window_is_full: bool,
     /// `None`: the subscription does not read the partition.
@@ -70,6 +74,11 @@ impl Facts {
         self.standing.as_ref()?.obstacle.as_ref().filter(|obstacle| obstacle.id == self.id)
     }
 
+    /// The latest call whose result is about the message itself, if that has carried its letter.
+    pub(super) fn last_redelivery(&self) -> Option<&Call> {
+        self.past.iter().rev().find_map(|past| past.own_result(self.id)).filter(|call| call.is_redelivery)
+    }
+
     /// Of a message and a subscriber that has nothing to do with its partition.
     pub(super) const fn unread(id: MessageId) -> Self {
         Self {
@@ -87,6 +96,8 @@ impl Facts {
             held: None,
             endpoint: None,
             endpoint_is_away: false,
+            endpoint_is_busy: false,
+            slots_are_full: false,
             is_failing: false,
             window_is_full: false,
             standing: None,
@@ -135,6 +146,12 @@ impl Past {
             CallResult::Failed(_) | CallResult::NoAnswer(_) => true,
         };
         self.carried && by_result && call.applies_to(id) != Some(false)
+    }
+
+    /// Such a call, unless it was cut off. That leaves a job as it was.
+    pub(super) fn own_result(&self, id: MessageId) -> Option<&Call> {
+        let What::Call(call) = &self.event.what else { return None };
+        (self.is_own_call(id) && !call.is_cut_off()).then_some(call)
     }
 }
 

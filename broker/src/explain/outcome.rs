@@ -5,9 +5,10 @@ use std::sync::Arc;
 use hqueue_delivery::Stale;
 use hqueue_protocol::generated::TJobStatus;
 
+use super::delay::Delay;
 use super::facts::{Facts, Letter};
 use super::released::Release;
-use super::verdict::{Reason, Verdict, Wait, common_obstacle, has_ended_since, of_gone, was_buried};
+use super::verdict::{Verdict, Wait, has_ended_since, of_gone, wait_of_retry, was_buried};
 use crate::catalog::letter_format::Removal;
 use crate::subscription::{Call, MessageState, Mover, Standing, StandingDoubt, What};
 use crate::time::Moment;
@@ -101,6 +102,11 @@ impl JobOutcome {
         }
     }
 
+    /// The outcome of a job that only waits for its turn.
+    pub const fn in_backlog() -> Self {
+        Self::new(JobState::Queued, Some(Delay::Backlog.name()))
+    }
+
     /// The outcome of a delayed put that has no message.
     pub const fn of_release(release: &Release) -> Self {
         match release {
@@ -150,13 +156,11 @@ impl JobOutcome {
         outcome.may_have_been_dead = was_buried(facts) || (facts.lacks_history && is_replayed);
         let mut last_call = None;
         for past in &facts.past {
-            match &past.event.what {
-                What::Call(call) if past.is_own_call(facts.id) => {
-                    outcome.add_call(call);
-                    last_call = Some((past.event.at, call));
-                }
-                What::Buried { attempts, error, .. } => outcome.add_letter(*attempts, error),
-                _ => {}
+            if let Some(call) = past.own_result(facts.id) {
+                outcome.add_call(call);
+                last_call = Some((past.event.at, call));
+            } else if let What::Buried { attempts, error, .. } = &past.event.what {
+                outcome.add_letter(*attempts, error);
             }
         }
         outcome.add_verdict(facts, verdict);
@@ -229,6 +233,9 @@ impl JobOutcome {
             Verdict::Retried(letter) => {
                 self.add_letter(letter.attempts, &letter.error);
                 self.due = letter.retry.map(|(due, _)| due).filter(|_| self.state == JobState::Retrying);
+                // A deferral is no error, and the failure from before the retry would be taken for its cause.
+                let has_failed = letter.retry.is_some_and(|(_, has_failed)| has_failed);
+                self.error.take_if(|_| !has_failed && facts.last_redelivery().is_some_and(Call::is_busy));
             }
             Verdict::Cancelled { at } => self.finished = *at,
             Verdict::LetterRemoved(letter) => {
@@ -332,20 +339,15 @@ fn is_certainly_excluded(facts: &Facts) -> bool {
 
 fn of_retried(facts: &Facts, letter: &Letter) -> (JobState, Option<&'static str>) {
     let has_waited = letter.retry.is_some_and(|(due, has_failed)| has_failed || due > Moment::now());
-    (if has_waited { JobState::Retrying } else { JobState::Queued }, common_obstacle(facts).map(Reason::name))
+    let delay = Delay::of(facts, &wait_of_retry(facts, letter));
+    (if has_waited { JobState::Retrying } else { JobState::Queued }, Some(delay.name()))
 }
 
 fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
     let doubt_of = |standing: &Standing| if standing.awaits_redrive { Some(StandingDoubt::Running) } else { standing.doubt };
     let doubt = facts.standing.as_ref().and_then(doubt_of);
-    let reason = match wait.reason {
-        _ if matches!(doubt, Some(StandingDoubt::Takeover | StandingDoubt::Running)) => Some(RECOVERING),
-        Reason::Next | Reason::Messages | Reason::Call => None,
-        Reason::Retrying if wait.behind.is_none() => None,
-        Reason::Postponed if wait.behind.is_none() => Some("deferred"),
-        Reason::Retrying | Reason::Postponed | Reason::Blocked | Reason::DeadLetterQueue => Some("earlier_job"),
-        other => Some(other.name()),
-    };
+    let is_recovering = matches!(doubt, Some(StandingDoubt::Takeover | StandingDoubt::Running));
+    let reason = Some(if is_recovering { RECOVERING } else { Delay::of(facts, wait).name() });
     match facts.own_obstacle() {
         Some(own) if own.state == MessageState::Blocked => (JobState::Dead, Some(BLOCKED)),
         Some(own) if own.state == MessageState::DeadLettering => (JobState::Dead, Some("dead_letter_queue")),
@@ -359,9 +361,8 @@ fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
 /// Delivery does not hold a failure against a message if the endpoint was to blame, but the message is tried again all the same.
 fn has_just_failed(facts: &Facts) -> bool {
     let latest = facts.past.iter().rev().find_map(|past| match &past.event.what {
-        What::Call(call) if past.is_own_call(facts.id) => Some(call.consumed_to.is_none() && call.result.error().is_some()),
         What::Buried { .. } => Some(false),
-        _ => None,
+        _ => past.own_result(facts.id).map(|call| call.consumed_to.is_none() && call.result.error().is_some()),
     });
     latest == Some(true)
 }

@@ -37,6 +37,8 @@ fn facts_with(standing: Option<Standing>, subscription: &Subscription, subject: 
         reads_partition: subscription.reads_any(&[partition]),
         held: held(subscription, partition, standing.is_some() && endpoint.is_some()),
         endpoint: endpoint.as_ref().map(|endpoint| Arc::clone(&endpoint.address)),
+        endpoint_is_busy: endpoint.as_ref().is_some_and(|endpoint| endpoint.has_asked_for_pause()),
+        slots_are_full: message.is_some_and(|message| subscription.status().are_slots_full(partition, message.topic)),
         endpoint_is_away: endpoint.is_some_and(|endpoint| endpoint.is_unreachable()),
         is_failing: subscription.status().is_failing(),
         window_is_full: subscription.status().is_window_full(partition),
@@ -49,6 +51,7 @@ fn facts_with(standing: Option<Standing>, subscription: &Subscription, subject: 
 /// `events` are those of the obstacle's message.
 fn error_of(obstacle: &Obstacle, events: Vec<LogEntry>) -> Option<String> {
     let failure = |event: LogEntry| match event.what {
+        What::Call(call) if call.is_cut_off() => None,
         What::Call(Call { result: CallResult::Busy(reason), .. }) if obstacle.is_postponed => Some(reason),
         What::Call(Call { result: CallResult::Failed(error) | CallResult::NoAnswer(error), .. }) => Some(Some(error)),
         _ => None,

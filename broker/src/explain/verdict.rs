@@ -333,11 +333,22 @@ fn waiting(facts: &Facts, standing: &Standing) -> Wait {
         .unwrap_or_else(|| by_others(facts, standing, behind))
 }
 
-/// What keeps even a message that has no place in a lane from being sent.
-pub(super) fn common_obstacle(facts: &Facts) -> Option<Reason> {
-    let standing = facts.standing.as_ref()?;
-    let wait = by_order(facts).or_else(|| by_topic(facts, standing)).or_else(|| by_endpoint(facts, standing))?;
-    Some(wait.reason)
+/// The same for a dead letter that is being retried, which has no place in a lane.
+pub(super) fn wait_of_retry(facts: &Facts, letter: &Letter) -> Wait {
+    let Some(standing) = &facts.standing else { return Wait::for_all(Reason::NoEndpoint) };
+    by_order(facts)
+        .or_else(|| by_topic(facts, standing))
+        .or_else(|| by_endpoint(facts, standing))
+        .or_else(|| by_due_time(facts, letter))
+        .or_else(|| standing.pace.map(|pace| Wait { wait: Some(pace), ..Wait::for_all(Reason::Rate) }))
+        .unwrap_or_else(|| Wait::for_all(Reason::Messages))
+}
+
+fn by_due_time(facts: &Facts, letter: &Letter) -> Option<Wait> {
+    let (due, has_failed) = letter.retry?;
+    let left_ms = u64::try_from(due.0.saturating_sub(Moment::now().0)).ok().filter(|ms| *ms > 0)?;
+    let reason = if facts.last_redelivery().map_or(!has_failed, Call::is_busy) { Reason::Postponed } else { Reason::Retrying };
+    Some(Wait { attempts: Some(letter.attempts), wait: Some(Duration::from_millis(left_ms)), ..Wait::for_all(reason) })
 }
 
 fn by_order(facts: &Facts) -> Option<Wait> {

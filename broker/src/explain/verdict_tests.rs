@@ -30,6 +30,7 @@ fn standing(checkpoint: i64) -> Standing {
         obstacle: None,
         span_is_full: false,
         calls_are_full: false,
+        is_key_busy: false,
         pace: None,
         unserved: None,
         is_lingering: false,
@@ -260,10 +261,10 @@ fn outcome(facts: &Facts) -> String {
 #[test]
 fn the_history_settles_a_doubt_unless_the_message_was_replayed() {
     let ran = Facts { past: vec![consumed(8, 12, 12)], ..facts(5) };
-    assert_eq!(outcome(&ran), "queued");
+    assert_eq!(outcome(&ran), "queued backlog");
     let in_doubt = with(ran, |_, s| s.doubt = Some(StandingDoubt::Record));
     assert_eq!(outcome(&in_doubt), "succeeded");
-    assert_eq!(outcome(&with(in_doubt, |_, s| s.replayed = Some(Moment(i64::MAX)))), "queued");
+    assert_eq!(outcome(&with(in_doubt, |_, s| s.replayed = Some(Moment(i64::MAX)))), "queued backlog");
     assert_eq!(outcome(&with(facts(5), |_, s| s.doubt = Some(StandingDoubt::Running))), "running recovering");
 }
 
@@ -323,12 +324,32 @@ fn a_final_state_needs_evidence() {
 #[test]
 fn only_its_own_failure_changes_the_state_of_a_waiting_job() {
     for (at, state, wanted) in [
-        (10, Ready, "retrying"),
+        (10, Ready, "retrying backoff"),
         (6, Ready, "queued earlier_job"),
         (10, Blocked, "dead blocked"),
         (6, Blocked, "queued earlier_job"),
     ] {
         assert_eq!(outcome(&with(facts(5), |_, s| s.obstacle = obstacle(at, state, 2))), wanted);
+    }
+}
+
+#[test]
+fn a_due_job_waits_for_its_key_then_for_a_slot_and_then_for_its_turn() {
+    let due = obstacle(10, Ready, 2).map(|obstacle| Obstacle { wait: None, ..obstacle });
+    let letter = Letter { id: id(99), attempts: 1, error: String::new(), retry: Some((Moment(5), false)) };
+    let jobs = [
+        (facts(5), "queued"),
+        (with(facts(5), |_, s| s.obstacle = due), "retrying"),
+        (with(facts(10), |f, _| f.letter = Some(letter)), "queued"),
+    ];
+    for (job, state) in jobs {
+        for (is_key_busy, slots_are_full, reason) in
+            [(true, true, "key_busy"), (false, true, "slots_full"), (false, false, "backlog")]
+        {
+            let facts = with(Facts { slots_are_full, ..job.clone() }, |_, s| s.is_key_busy = is_key_busy);
+            assert_eq!(outcome(&facts), format!("{state} {reason}"));
+        }
+        assert_eq!(outcome(&Facts { endpoint_is_busy: true, ..job }), format!("{state} busy"));
     }
 }
 
@@ -346,6 +367,8 @@ fn nothing_is_said_that_is_not_known() {
         let keeps_ending = was_buried && (facts.wanted == Some(false) || facts.gone.is_some());
         let is_done = standing.map_or(was_buried, |s| s.is_finished || keeps_ending);
         let what = format!("seed {seed}: {verdict:?} of {facts:?}");
+        let waits = matches!(told.outcome.as_deref(), Some("queued" | "retrying"));
+        assert!(!waits || told.outcome_reason.is_some(), "{what}");
         assert!(told.text.is_some_and(|text| !text.is_empty()), "{what}");
         match verdict {
             Verdict::Delivered { call, .. } | Verdict::Redriven { call, .. } => {

@@ -8,9 +8,10 @@ use hqueue_protocol::generated::{TCallDetails, TMessageID, TMessageStanding};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
-use super::facts::Facts;
+use super::delay::Delay;
+use super::facts::{Facts, Letter};
 use super::outcome::JobOutcome;
-use super::verdict::{Reason, Verdict, Wait, of_gone, was_buried};
+use super::verdict::{Reason, Verdict, Wait, of_gone, wait_of_retry, was_buried};
 use crate::catalog::letter_format::Removal;
 use crate::partition::Found;
 use crate::peer::calls::FormerLetter;
@@ -118,7 +119,12 @@ pub(super) fn standing(subscriber: &[u8], facts: &Facts, verdict: &Verdict) -> T
             told.wait_ms = wait.wait.map(|wait| i64::try_from(wait.as_millis()).unwrap_or(i64::MAX));
         }
         Verdict::Cancelled { at } => told.time = at.map(|at| at.to_string()),
-        Verdict::DeadLettered(letter) | Verdict::Retried(letter) => {
+        Verdict::Retried(letter) => {
+            told.reason = Some(wait_of_retry(facts, letter).reason.name().to_owned());
+            told.attempts = Some(count(letter.attempts));
+            told.last_error = Some(last_reply(facts, letter).to_owned());
+        }
+        Verdict::DeadLettered(letter) => {
             told.attempts = Some(count(letter.attempts));
             told.last_error = Some(letter.error.clone());
         }
@@ -153,6 +159,11 @@ fn error_of(facts: &Facts, wait: &Wait) -> Option<String> {
     }
 }
 
+/// Why the latest call of a retried letter did not succeed. The letter does not keep the reason of a deferral.
+fn last_reply<'a>(facts: &'a Facts, letter: &'a Letter) -> &'a str {
+    facts.last_redelivery().filter(|call| call.is_busy()).and_then(|call| call.result.error()).unwrap_or(&letter.error)
+}
+
 fn calls(facts: &Facts) -> Vec<TCallDetails> {
     let detail = |past: &super::facts::Past| match &past.event.what {
         What::Call(call) if past.carried => Some(TCallDetails {
@@ -162,11 +173,7 @@ fn calls(facts: &Facts) -> Vec<TCallDetails> {
             result: Some(result(facts.id, call)),
             trace: call.trace.clone(),
             duration_ms: call.began().map(|began| past.event.at.0.saturating_sub(began.0).max(0)),
-            outcome: call
-                .details
-                .as_ref()
-                .filter(|_| past.is_own_call(facts.id))
-                .map(|details| details.outcome.name().to_owned()),
+            outcome: call.outcome_name().filter(|_| past.is_own_call(facts.id)).map(str::to_owned),
             status: call.details.as_ref().and_then(|details| details.status).map(i32::from),
         }),
         _ => None,
@@ -220,8 +227,9 @@ fn text(facts: &Facts, verdict: &Verdict, content: Content) -> String {
             )
         }
         Verdict::Retried(letter) => {
-            let due = letter.retry.map_or(Moment(letter.id.timestamp), |(due, _)| due);
-            format!("dead-lettered, then retried: its next attempt is due at {due}; last error: {}", content.error(&letter.error))
+            let wait = wait_of_retry(facts, letter);
+            let error = content.error(last_reply(facts, letter));
+            format!("dead-lettered, then retried; {}{}; last error: {error}", cause(facts, &wait), shortage(facts, &wait))
         }
         Verdict::Cancelled { at: Some(at) } => format!("cancelled at {at}"),
         Verdict::Cancelled { at: None } => "cancelled".to_owned(),
@@ -304,13 +312,13 @@ impl Content {
     }
 }
 
-fn waiting(facts: &Facts, wait: &Wait, content: Content) -> String {
+fn cause(facts: &Facts, wait: &Wait) -> String {
     let tries = attempts(wait.attempts.unwrap_or_default());
     let again = soon(wait.wait, "retrying");
     let endpoint = wait.endpoint.as_deref().unwrap_or_default();
     let topic = facts.standing.as_ref().and_then(|standing| standing.unserved.as_ref()).map_or(&[][..], |(_, topic)| topic);
     let scope = if wait.key.is_some() { "key" } else { "partition" };
-    let mut text = match (wait.reason, wait.behind) {
+    match (wait.reason, wait.behind) {
         (Reason::Disabled, _) => "waits: its queue is disabled".to_owned(),
         (Reason::Paused, _) => "waits: the subscription is paused".to_owned(),
         (Reason::Held, _) => "waits: the broker was started with --hold-delivery".to_owned(),
@@ -349,7 +357,21 @@ fn waiting(facts: &Facts, wait: &Wait, content: Content) -> String {
         (Reason::Window, _) => "waits: the subscription's in-flight window is full".to_owned(),
         (Reason::Messages, _) => "waits for its turn".to_owned(),
         (Reason::Next, _) => "comes next".to_owned(),
-    };
+    }
+}
+
+/// What keeps a job from starting although it is due.
+fn shortage(facts: &Facts, wait: &Wait) -> &'static str {
+    match Delay::of(facts, wait) {
+        Delay::KeyBusy => "; its key is running as many jobs as it may",
+        Delay::EndpointBusy => "; the endpoint has asked to be called later",
+        Delay::SlotsFull => "; every slot for its task is running a job",
+        Delay::Obstacle(_) | Delay::EarlierJob | Delay::Deferred | Delay::Backoff | Delay::Backlog => "",
+    }
+}
+
+fn waiting(facts: &Facts, wait: &Wait, content: Content) -> String {
+    let mut text = cause(facts, wait);
     match wait.key.as_deref() {
         None => {}
         Some([]) => text.push_str(" (messages without a key are blocked)"),
@@ -360,6 +382,7 @@ fn waiting(facts: &Facts, wait: &Wait, content: Content) -> String {
         text.push_str(": ");
         text.push_str(content.error(&error));
     }
+    text.push_str(shortage(facts, wait));
     match facts.ahead {
         0 => {}
         1 => text.push_str("; 1 message is ahead of it"),

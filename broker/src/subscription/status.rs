@@ -173,6 +173,12 @@ impl Status<'_> {
             || self.group().route(partition).is_some_and(|endpoint| endpoint.is_window_full())
     }
 
+    /// Whether every slot that could run this topic has a job.
+    #[must_use]
+    pub fn are_slots_full(&self, partition: i16, topic: &[u8]) -> bool {
+        self.group().are_slots_full(partition, hqueue_delivery::TopicId::of(topic))
+    }
+
     /// Records whether messages are about to expire unread. Returns true when that starts.
     pub fn warned_of_expiry(&self, is_late: bool) -> bool {
         !self.conditions.is_near_expiry.swap(is_late, Relaxed) && is_late

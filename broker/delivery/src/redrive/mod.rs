@@ -305,6 +305,10 @@ impl Redrives {
         }
     }
 
+    pub fn lane(&self, name: LaneId) -> Option<&Lane> {
+        self.lanes.get(name)
+    }
+
     /// Whether both sets still give a key's lane the same name.
     fn has_rules_of(&self, ordinary: &Lanes) -> bool {
         let naming = |lanes: &Lanes| (lanes.rules().ordering, lanes.rules().sorting, lanes.rules().naming.generation);

@@ -39,6 +39,8 @@ pub struct MessageReport {
     pub paced_until: Option<Instant>,
     /// The oldest running job of its parallel key, if that is at its limit.
     pub awaited_job: Option<MessageId>,
+    /// Its key is running as many jobs as it may.
+    pub is_key_busy: bool,
     /// Its topic, or that of the message that it is ordered after, if that topic is not being sent.
     pub unserved: Option<(Unserved, Box<[u8]>)>,
 }
@@ -274,11 +276,15 @@ impl<'a> Details<'a> {
         // A command may have taken the message out of the part of its lane that is only in the record.
         let is_in_gap = |lane: &Lane| lane.backlog.may_hold(ordinal(id)) && !lane.backlog.is_known_to_hold(ordinal(id));
         let is_unclear = |lane: &Lane| !lane.is_resolved || is_in_gap(lane);
+        let awaited_job = main.and_then(|main| awaited_job(lanes, Group::of_parallel(main)?));
+        let redriven = name.and_then(|name| self.redrives?.lane(name));
+        let holds_key = |lane: &Lane| lane.kind == Kind::Key && lane.flight.is_some();
         MessageReport {
             is_finished,
             is_in_doubt: !is_surely_unfinished && (!is_known || is_unsorted || lane.is_some_and(is_unclear)),
             unserved: topics.find_map(|topic| Some((lanes.roster().why_unserved(TopicId::of(topic))?, topic.into()))),
-            awaited_job: main.and_then(|main| awaited_job(lanes, Group::of_parallel(main)?)),
+            awaited_job,
+            is_key_busy: awaited_job.is_some() || [lane, own, redriven].into_iter().flatten().any(holds_key),
             place_in_lane: lane.and_then(|lane| place_in_lane(lanes, lane, id)),
             obstacle: lane.and_then(|lane| Obstacle::of(lane, self.retry, now)),
             paced_until: sent.zip(lanes.rules().interval).map(|(sent, interval)| sent + interval).filter(|until| *until > now),

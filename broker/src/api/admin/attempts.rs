@@ -13,10 +13,12 @@ use uuid::Uuid;
 use super::explain_delayed::DelayedExplainer;
 use super::job_ids;
 use super::messages::MessageAdmin;
+use super::successes::Successes;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
+use crate::cluster::Feature;
 use crate::peer::calls::ReadAttempts;
 use crate::peer::{Access, Route, ask_all};
 use crate::refusal::Refusal;
@@ -77,6 +79,11 @@ impl Attempts {
         };
         // An older broker ignores the topic and the cursor.
         attempts.extend(remote.into_iter().flatten().filter(|attempt| attempt.ends_search || filter.matches(attempt)));
+        // The search for successes came with the list of jobs.
+        if filter.topic_of_successes().is_some() && self.broker.router.placement().require_of_running(Feature::JOB_LIST).is_err()
+        {
+            warnings.push("attempts may be missing: a broker before 0.1.6 does not find successes by their topic".to_owned());
+        }
         warnings.extend((0..queue.partitions()).find_map(|partition| {
             match self.broker.router.route(&queue, partition, Access::Read) {
                 Route::Offline(reason) => Some(format!("attempts may be missing: {reason}")),
@@ -97,8 +104,15 @@ impl Attempts {
         let Ok(subscription) = queue.subscription(&question.subscriber) else { return Ok(Vec::new()) };
         let ReadAttempts { filter, limit, .. } = question;
         let is_read = |p: &i16| filter.reads_history && filter.partition.is_none_or(|only| only == *p) && queue.owns(*p);
-        let partitions = (0..queue.partitions()).filter(is_read).collect();
-        subscription.reporter().calls.list(partitions, &filter, limit).await
+        let partitions: Vec<_> = (0..queue.partitions()).filter(is_read).collect();
+        let mut attempts = subscription.reporter().calls.list(partitions.clone(), &filter, limit).await?;
+        let successes = Successes { queue: &queue, subscription: &subscription, partitions: &partitions, filter: &filter };
+        Box::pin(successes.add_topics(&mut attempts)).await;
+        if let Some(topic) = filter.topic_of_successes().filter(|_| !partitions.is_empty()) {
+            attempts.extend(Box::pin(successes.find(topic, limit)).await?);
+            keep_newest(&mut attempts, limit);
+        }
+        Ok(attempts)
     }
 
     /// Returns `None` for a delayed job that has no message.
@@ -155,13 +169,22 @@ fn end_page(attempts: &mut Vec<Attempt>, limit: usize) -> Option<AttemptCursor> 
 
 fn filter(queue: &Queue, query: &TAttemptQuery) -> Result<AttemptFilter, Refusal> {
     let outcome = |name: &String| {
-        keyword(name, &AttemptOutcome::ALL.map(|outcome| (outcome.name(), outcome)))
-            .ok_or_else(|| Refusal::invalid("invalid outcome: expected delivered, failed, rejected or busy"))
+        keyword(name, &AttemptOutcome::LISTED.map(|listed @ (outcome, is_cut_off)| (outcome.listed_name(is_cut_off), listed)))
+            .ok_or_else(|| Refusal::invalid("invalid outcome: expected delivered, failed, rejected, busy or cut_off"))
     };
-    let outcomes = query.outcomes.iter().flatten().map(outcome).collect::<Result<_, _>>()?;
+    let listed: Vec<_> = query.outcomes.iter().flatten().map(outcome).collect::<Result<_, _>>()?;
+    let outcomes = listed.iter().map(|(outcome, _)| *outcome).collect();
+    let [has_busy, has_cut_off] = [false, true].map(|is_cut_off| listed.contains(&(AttemptOutcome::Busy, is_cut_off)));
+    let is_cut_off = (has_busy != has_cut_off).then_some(has_cut_off);
     let topic = query.topic.as_deref().map(listed_topic);
-    let mut filter =
-        AttemptFilter { outcomes, topic, partition: query.partition, reads_history: true, ..AttemptFilter::default() };
+    let mut filter = AttemptFilter {
+        outcomes,
+        topic,
+        is_cut_off,
+        partition: query.partition,
+        reads_history: true,
+        ..AttemptFilter::default()
+    };
     if let Some(text) = query.cursor.as_deref().map(trim).filter(|text| !text.is_empty()) {
         let cursor = AttemptCursor::parse(text);
         filter.before =
@@ -202,7 +225,7 @@ fn to_wire(queue: Uuid, attempt: Attempt) -> TAttempt {
         messages: Some(to_i32(attempt.messages)),
         attempt: Some(to_i32(attempt.number)),
         endpoint: Some(attempt.endpoint),
-        outcome: Some(attempt.outcome.name().to_owned()),
+        outcome: Some(attempt.outcome.listed_name(attempt.is_cut_off).to_owned()),
         status: attempt.status.map(i32::from),
         duration_ms: Some(attempt.duration_ms.into()),
         error: attempt.error,

@@ -27,3 +27,4 @@ pub mod selected_jobs;
 pub(super) mod selector;
 pub mod subscriber_endpoints;
 pub mod subscriptions;
+mod successes;

@@ -21,13 +21,13 @@ routes! {
 #[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct AttemptQuery {
-    /// `delivered`, `failed`, `rejected` or `busy`
+    /// `delivered`, `failed`, `rejected`, `busy` or `cut_off`
     #[serde(default)]
     outcome: Vec<String>,
     partition: Option<i16>,
     /// A job id, a message id, or the `webhook-id` of a request.
     id: Option<String>,
-    /// Only attempts that did not succeed have a topic.
+    /// Only unsuccessful calls whose first message has this topic. With the outcome `delivered`, the successes that carried it.
     #[serde(alias = "task")]
     topic: Option<String>,
     #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]

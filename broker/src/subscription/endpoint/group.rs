@@ -86,6 +86,14 @@ impl EndpointGroup {
         self.inner.lock().routes.of(partition).cloned()
     }
 
+    /// Whether workers could run this topic in this partition, and none of them has a free slot.
+    pub fn are_slots_full(&self, partition: i16, topic: TopicId) -> bool {
+        let wanted = Wanted::Topics(vec![topic]);
+        let mut endpoints: Vec<_> = self.inner.lock().routes.among(&wanted, partition).cloned().collect();
+        endpoints.retain(|endpoint| endpoint.is_answering());
+        !endpoints.is_empty() && endpoints.iter().all(|endpoint| endpoint.is_full())
+    }
+
     /// Ends every backoff and streak of failures.
     pub fn resume(&self) {
         self.end_streak();

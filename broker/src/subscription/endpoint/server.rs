@@ -182,6 +182,16 @@ impl Endpoint {
         self.scheduler().flow.fixed_limit()
     }
 
+    /// Whether it is a worker that has a job in every slot.
+    pub(super) fn is_full(&self) -> bool {
+        self.worker.as_ref().zip(self.slots()).is_some_and(|(link, slots)| link.occupancy(slots).0 >= slots)
+    }
+
+    /// Whether it has asked not to be called until a later time.
+    pub fn has_asked_for_pause(&self) -> bool {
+        self.scheduler().health.deferred_until(Instant::now()).is_some()
+    }
+
     pub fn open_connections(&self) -> u32 {
         self.scheduler().connections.open()
     }

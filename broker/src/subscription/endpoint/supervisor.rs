@@ -5,7 +5,7 @@
 //! | The worker reports progress | continues with the messages that the worker keeps |
 //! | The worker's connection closes | continues or ends as its next stream says, or is lost after [`JOB_GRACE`] |
 //! | The worker is silent or out of reach | is lost after `--worker-timeout`, or when `--max-run-time` has passed |
-//! | The worker leaves before the job has ended | is given back |
+//! | The worker leaves before the job has ended | is given back, and listed as cut off |
 //! | The partition leaves or is repositioned | is released, and the worker names it to whoever owns the partition then |
 //! | The last broker stops while the worker drains | gets most of the shutdown's time to finish, and is then released |
 //! | `--max-run-time` or its task's timeout passes | is cancelled |
@@ -225,6 +225,7 @@ impl Supervisor<'_> {
             } else if Instant::now() < deadline {
                 sleep(CHECK_INTERVAL).await;
             } else if lost.ending == Ending::Left {
+                self.0.batch.exchange.is_cut_off = true;
                 return Err(Outcome::GivenBack);
             } else {
                 return Err(Outcome::Lost(format!("{} did not answer: {}", self.0.endpoint.address, lost.reason)));

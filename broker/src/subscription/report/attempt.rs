@@ -46,7 +46,9 @@ pub enum AttemptOutcome {
 }
 
 impl AttemptOutcome {
-    pub const ALL: [Self; 4] = [Self::Delivered, Self::Failed, Self::Rejected, Self::Busy];
+    /// Each outcome that a list can show: the variant, and whether the call was cut off.
+    pub const LISTED: [(Self, bool); 5] =
+        [(Self::Delivered, false), (Self::Failed, false), (Self::Rejected, false), (Self::Busy, false), (Self::Busy, true)];
 
     /// Returns `None` if the handler has not started the messages, or is still running.
     pub const fn of(outcome: &Outcome) -> Option<Self> {
@@ -65,8 +67,9 @@ impl AttemptOutcome {
         })
     }
 
-    pub const fn name(self) -> &'static str {
+    pub const fn listed_name(self, is_cut_off: bool) -> &'static str {
         match self {
+            Self::Busy if is_cut_off => "cut_off",
             Self::Delivered => "delivered",
             Self::Failed => "failed",
             Self::Rejected => "rejected",
@@ -92,11 +95,14 @@ pub struct Attempt {
     pub error: Option<String>,
     pub batch_id: Option<String>,
     pub is_redelivery: bool,
-    /// Of the first message. Only an attempt that did not succeed has one.
+    /// Of the first message. That of a success is not stored, but read from the log for each list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<String>,
+    /// Its worker has left while it was running. The outcome is then `Busy`, because brokers up to 0.1.5 know no further variant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cut_off: bool,
     /// This is no call. It marks the point from which a broker has not searched its history, and so ends a page.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ends_search: bool,
@@ -130,8 +136,11 @@ impl fmt::Display for AttemptCursor {
 
 /// Sorts attempts, newest first, and keeps `limit` of them. Of an attempt that several places know, it keeps the fullest copy.
 pub fn keep_newest(attempts: &mut Vec<Attempt>, limit: usize) {
-    attempts.sort_by_key(|attempt| Reverse((attempt.cursor(), attempt.trace.is_some(), attempt.error.as_ref().map(String::len))));
-    attempts.dedup_by_key(|attempt| attempt.cursor());
+    let place = |attempt: &Attempt| (attempt.cursor(), !attempt.ends_search);
+    let fullness =
+        |attempt: &Attempt| (attempt.trace.is_some(), attempt.error.as_ref().map(String::len), attempt.topic.is_some());
+    attempts.sort_by_key(|attempt| Reverse((place(attempt), fullness(attempt))));
+    attempts.dedup_by_key(|attempt| place(attempt));
     attempts.truncate(limit);
 }
 
@@ -139,6 +148,12 @@ impl Attempt {
     /// Follows every attempt that ended at this time or later.
     pub(super) fn end_of_search(ended_ms: i64) -> Self {
         Self { ended_ms, ends_search: true, ..Self::default() }
+    }
+
+    /// Follows the attempt at this cursor.
+    pub fn end_after(cursor: AttemptCursor) -> Self {
+        let AttemptCursor { ended_ms, first, number, partition, outcome } = cursor;
+        Self { first, number, partition, outcome, ..Self::end_of_search(ended_ms) }
     }
 
     pub const fn cursor(&self) -> AttemptCursor {
@@ -151,7 +166,8 @@ impl Attempt {
         texts.map(String::len).sum::<usize>() + size_of_val(&*self.gaps)
     }
 
-    fn spans(&self, id: IdPair) -> bool {
+    /// Whether the id is in its range and in none of its gaps. The history does not keep the gaps.
+    pub fn spans(&self, id: IdPair) -> bool {
         (self.first..=self.last).contains(&id) && !self.gaps.iter().any(|(from, to)| (*from..=*to).contains(&id))
     }
 }
@@ -175,6 +191,9 @@ pub struct AttemptFilter {
     /// Also searches the stored history. Brokers up to 0.1.4 do not send it.
     #[serde(default)]
     pub reads_history: bool,
+    /// Of the busy calls, only those that were cut off, or only the others. Brokers up to 0.1.5 ignore it.
+    #[serde(default)]
+    pub is_cut_off: Option<bool>,
 }
 
 const fn is_older_broker() -> bool {
@@ -188,6 +207,13 @@ impl AttemptFilter {
             && self.before.is_none_or(|before| attempt.cursor() < before)
             && self.id.is_none_or(|id| attempt.spans(id))
             && (self.batch_id.is_none() || self.batch_id == attempt.batch_id)
+            && (attempt.outcome != AttemptOutcome::Busy || self.is_cut_off.is_none_or(|wanted| wanted == attempt.is_cut_off))
             && (self.topic.is_none() || self.topic == attempt.topic)
+            && (attempt.outcome != AttemptOutcome::Delivered || self.topic.is_none() || self.topic_of_successes().is_some())
+    }
+
+    /// The topic whose successes it asks for. Without that outcome, a topic selects only the other calls.
+    pub fn topic_of_successes(&self) -> Option<&str> {
+        self.topic.as_deref().filter(|_| self.outcomes.contains(&AttemptOutcome::Delivered))
     }
 }

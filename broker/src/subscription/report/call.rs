@@ -14,6 +14,7 @@ use crate::time::Moment;
 
 /// Errors are cut to this many bytes.
 const MAX_REASON: usize = 300;
+const CUT_OFF_ERROR: &str = "the worker stopped before the job had finished; this does not count as an attempt";
 
 #[derive(Clone, Debug)]
 pub struct Call {
@@ -74,10 +75,13 @@ impl Call {
         let batch_id = exchange.batch_id;
         let topic = exchange.topic;
         let trace = exchange.trace.map(String::from);
-        let details =
-            AttemptOutcome::of(outcome).map(|outcome| Details { outcome, messages, number, began, status, batch_id, topic });
+        let (listed, result) = if exchange.is_cut_off && *outcome == Outcome::GivenBack {
+            (Some(AttemptOutcome::Busy), CallResult::NoAnswer(CUT_OFF_ERROR.into()))
+        } else {
+            (AttemptOutcome::of(outcome), CallResult::of(outcome))
+        };
+        let details = listed.map(|outcome| Details { outcome, messages, number, began, status, batch_id, topic });
         let attempt = attempts.saturating_add(is_attempt.into());
-        let result = CallResult::of(outcome);
         Self {
             ids: IdRanges::new(),
             is_reported: false,
@@ -169,6 +173,17 @@ impl Call {
             .map_or(matches!(self.result, CallResult::Busy(_)), |details| details.outcome == AttemptOutcome::Busy)
     }
 
+    /// Whether its worker has left while it was running. It is stored as a busy call without an answer, which 0.1.5 can read and does not
+    /// count either.
+    pub fn is_cut_off(&self) -> bool {
+        self.is_busy() && matches!(self.result, CallResult::NoAnswer(_))
+    }
+
+    /// Returns `None` unless `attempts` lists it.
+    pub fn outcome_name(&self) -> Option<&'static str> {
+        self.details.as_ref().map(|details| details.outcome.listed_name(self.is_cut_off()))
+    }
+
     pub fn began(&self) -> Option<Moment> {
         self.details.as_ref().filter(|_| !self.is_reported).map(|details| details.began)
     }
@@ -206,6 +221,7 @@ impl Call {
             is_redelivery: self.is_redelivery,
             topic: details.topic.as_deref().map(str::to_owned),
             trace: None,
+            is_cut_off: self.is_cut_off(),
             ends_search: false,
         })
     }

@@ -104,7 +104,7 @@ impl Calls {
     /// `at` may be earlier than the entries before it, because the requests of a call are noted when it ends.
     pub fn note_at(&self, partition: i16, mut what: What, at: Moment) {
         match &mut what {
-            What::Call(call) if !call.is_delivered() => self.note_failure(partition, call, at),
+            What::Call(call) if !call.is_delivered() && !call.is_cut_off() => self.note_failure(partition, call, at),
             What::Buried { error, .. } => *error = short(error),
             _ => {}
         }
@@ -195,7 +195,7 @@ impl Calls {
         self.log.failures.hold(self.last_trace(partition, id)?)
     }
 
-    /// The newest `limit` matching failures in memory, followed by about as many successes.
+    /// The newest `limit` matching failures in memory, followed by about as many successes and calls that were cut off.
     #[must_use]
     pub fn attempts(&self, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
         // Copies from other brokers are not in the order of their times.
@@ -210,7 +210,7 @@ impl Calls {
                 break;
             }
             let Some(attempt) = entry.to_attempt(*partition) else { continue };
-            if attempt.outcome == AttemptOutcome::Delivered && filter.matches(&attempt) {
+            if (attempt.outcome == AttemptOutcome::Delivered || attempt.is_cut_off) && filter.matches(&attempt) {
                 if attempts.len() < enough {
                     oldest_ms = oldest_ms.min(attempt.ended_ms);
                 }

@@ -65,6 +65,8 @@ pub struct Standing {
     pub span_is_full: bool,
     /// The ordering, or the limit of its key, allows no further call.
     pub calls_are_full: bool,
+    /// Its key is running as many jobs as it may.
+    pub is_key_busy: bool,
     /// The remaining delay imposed by a rate limit.
     pub pace: Option<Duration>,
     /// A topic that it waits for, and why that is not being sent.

@@ -128,6 +128,7 @@ impl WorkerState {
             unserved: message.unserved,
             span_is_full: report.is_span_full && id > report.read_position.id,
             calls_are_full: !report.can_call || message.awaited_job.is_some(),
+            is_key_busy: message.is_key_busy,
             pace: paced_until.filter(|until| *until > now).map(|until| until - now),
             is_lingering: self.reading.is_lingering(now),
             awaits_former_calls: self.delivery.hold().awaits_former_calls(),

@@ -262,7 +262,7 @@ impl JobList {
                         && status.attempts == Some(1)
                         && status.started_at_ms >= Some(page.began.0) =>
                 {
-                    let queued = JobOutcome::new(JobState::Queued, None).into_wire(String::new());
+                    let queued = JobOutcome::in_backlog().into_wire(String::new());
                     page.add(job, TJobStatus { subscriber: status.subscriber, ..queued });
                 }
                 Ok(_) => {}

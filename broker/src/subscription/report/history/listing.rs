@@ -67,7 +67,7 @@ impl Listing<'_> {
             return Ok(past.of(self.subscriber).iter().filter_map(|entry| self.matching(partition, entry)).collect());
         }
         let mut found = Vec::new();
-        // Only a call that has not succeeded names its topic.
+        // A success is stored without its topic.
         if topic.is_none() && (outcomes.is_empty() || outcomes.contains(&AttemptOutcome::Delivered)) {
             found.extend(self.search(partition, true).await?);
         }

@@ -1,7 +1,7 @@
 //! Tells roughly what has happened to many messages of a partition, with one read for each cell. A list uses it to choose the jobs whose
 //! states are worth looking up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_protocol::id::MessageId;
 
@@ -11,6 +11,10 @@ use super::keys::{Place, SubscriberId, cell_of};
 use super::scan::Scan;
 use crate::refusal::Refusal;
 use crate::subscription::report::entry::{LogEntry, Mover, What};
+use crate::time::Moment;
+
+/// A search for successes keeps about this many cells, which take a few megabytes if they are full.
+const KEPT_CELLS: usize = 32;
 
 /// The latest thing that a message's cell says about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,14 +48,7 @@ impl<'a> Traces<'a> {
 
     pub async fn of(&mut self, id: MessageId) -> Result<Option<Trace>, Refusal> {
         let (place, _) = cell_of(id);
-        if !self.cells.contains_key(&place) {
-            let mut entries = Vec::new();
-            let mut scan = Scan::new(&*self.journal.table, self.partition, place.keys(Some(self.subscriber)));
-            while let Some((_, value)) = scan.next().await? {
-                entries.extend(decode(&value, None).into_iter().flatten());
-            }
-            self.cells.insert(place, entries);
-        }
+        self.load(place).await?;
         let entries = self.cells.get(&place).into_iter().flatten().chain(&self.unstored);
         let traces = entries.filter_map(|entry| Some((trace_in(&entry.what, id)?, entry)));
         // As in `explain`, a failed redrive does not undo a skip, and neither undoes an ending.
@@ -60,6 +57,36 @@ impl<'a> Traces<'a> {
             (*trace != Trace::Failed, is_ending, entry.order)
         };
         Ok(traces.max_by_key(rank).map(|(trace, _)| trace))
+    }
+
+    /// The end and the first message of each call that has delivered one of these messages.
+    pub async fn successes_of(&mut self, ids: &BTreeSet<MessageId>) -> Result<Vec<(Moment, MessageId)>, Refusal> {
+        let success = |entry: &LogEntry| {
+            let What::Call(call) = &entry.what else { return None };
+            let has_one = call.ids.iter().any(|run| ids.range(run.start()..).next().is_some_and(|id| id <= run.end()));
+            (call.is_delivered() && has_one).then_some((entry.at, call.first))
+        };
+        let mut found: Vec<_> = self.unstored.iter().filter_map(success).collect();
+        for place in ids.iter().map(|id| cell_of(*id).0).collect::<BTreeSet<_>>() {
+            if self.cells.len() >= KEPT_CELLS {
+                self.cells.clear();
+            }
+            self.load(place).await?;
+            found.extend(self.cells.get(&place).into_iter().flatten().filter_map(success));
+        }
+        Ok(found)
+    }
+
+    async fn load(&mut self, place: Place) -> Result<(), Refusal> {
+        if !self.cells.contains_key(&place) {
+            let mut entries = Vec::new();
+            let mut scan = Scan::new(&*self.journal.table, self.partition, place.keys(Some(self.subscriber)));
+            while let Some((_, value)) = scan.next().await? {
+                entries.extend(decode(&value, None).into_iter().flatten());
+            }
+            self.cells.insert(place, entries);
+        }
+        Ok(())
     }
 }
 
