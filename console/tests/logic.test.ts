@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "../../tests/console/support/deadline.mjs";
 import { allows } from "../src/api/grants";
-import type { QueueOverview } from "../src/api/types";
+import type { QueueOverview, StatusProblem } from "../src/api/types";
 import { revealControls, splitPhrases } from "../src/lib/bidi";
 import { unescapeTopic } from "../src/lib/escapes";
 import { withHistory } from "../src/lib/series";
@@ -10,8 +10,8 @@ import { formatDuration, formatSize, parsePartitions, withLocalZone } from "../s
 import { indentJson } from "../src/messages/content";
 import { parseReference } from "../src/messages/reference";
 import { TrafficHistory } from "../src/overview/history";
+import { toIncidents } from "../src/problems/incidents";
 import { pathOf } from "../src/problems/subject";
-import { stillToStore } from "../src/tasks/backlog";
 import { toBars } from "../src/tasks/bars";
 import { byProcess } from "../src/tasks/processes";
 
@@ -175,16 +175,22 @@ test("the attachments of a process make one row, under the name of the main one"
   ]);
 });
 
-test("the progress of a skip ignores newer jobs and other tasks, and ends without a backlog", () => {
-  const status = (dead_letters: number, waiting: number) => {
-    const workload = { ready: 0, running: 0, waiting, ready_seconds: 0 };
-    const task = { topic: "a", finished: 0, failed: 0, dead: 0, skipped: 0, run_seconds: 0, dead_letters, workload };
-    return { tasks: [task], dead_letters: 2 * dead_letters, lag_messages: 5000 };
-  };
-  const before = status(10, 100);
-  assert.equal(stillToStore(100, before, status(50, 900), "a"), 60);
-  assert.equal(stillToStore(100, before, status(120, 900), "a"), 0);
-  // Somebody has dropped the letters.
-  assert.equal(stillToStore(100, before, status(0, 900), "a"), 100);
-  assert.equal(stillToStore(100, before, status(0, 0), "a"), 0);
+test("problems with one cause make one incident, and none is lost or hidden behind a milder one", () => {
+  const problem = (kind: string, fields: object = {}): StatusProblem => ({
+    kind,
+    severity: "warning",
+    text: "",
+    queue: "q",
+    subscriber: "s",
+    ...fields,
+  });
+  const grouped = (...problems: StatusProblem[]): string[] =>
+    toIncidents(problems).map(({ kind, effects }) => [kind, ...effects.map((effect) => effect.kind)].join("+"));
+  const mail = problem("task_failing", { topic: "mail" });
+  const letters = problem("dead_letters");
+  assert.deepEqual(grouped(letters, mail, problem("expired")), ["task_failing+dead_letters", "expired"]);
+  assert.deepEqual(grouped(mail, { ...mail, topic: "sms" }, letters), ["task_failing+dead_letters", "task_failing"]);
+  assert.deepEqual(grouped(mail, letters, problem("letters_expiring")), ["task_failing+dead_letters+letters_expiring"]);
+  assert.deepEqual(grouped(letters, { ...mail, severity: "notice" }), ["dead_letters", "task_failing"]);
+  assert.deepEqual(grouped(mail, { ...letters, subscriber: "other" }), ["task_failing", "dead_letters"]);
 });

@@ -30,7 +30,7 @@ consoleTest(
     const failed = await put("charge", numbered("card declined ", 60).join("\n"));
     await put("refund", "no such order");
     await put("later", "");
-    worker.proceed();
+    await worker.proceed();
     await rows("Waiting")
       .filter({ hasText: /ValueError.*card declined.*charge-key.*retrying2in \d+[hm]/ })
       .waitFor();

@@ -35,7 +35,7 @@ consoleTest(
     ]) {
       await ui.open(path);
       await ui.sees(text);
-      assert.deepEqual(await page.locator("main button:not(th button)").allTextContents(), [], path);
+      assert.deepEqual(await page.locator("main button:not(th button, .incident button)").allTextContents(), [], path);
       assert.doesNotMatch(await page.content(), /confidential/);
     }
     await ui.seesNames(["orders"]);

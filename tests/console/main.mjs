@@ -15,6 +15,8 @@ describe("console", async () => {
   await import("./find.mjs");
   await import("./history.mjs");
   await import("./incident.mjs");
+  await import("./job-list.mjs");
+  await import("./job-page.mjs");
   await import("./jobs.mjs");
   await import("./login.mjs");
   await import("./markup.mjs");

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { consoleTest } from "./support/browser.mjs";
+import { startMailer } from "./support/mailer.mjs";
 import { eventually } from "./support/wait.mjs";
 
 const NAME = "<b>poll</b> &key=a+b #%2F";
@@ -29,10 +30,32 @@ consoleTest("schedules are listed, counted, and cancelled after their handle has
   await ui.click("Cancel", ui.row(KEY));
   const [listed] = await pending();
   await eventually(async () => assert.notEqual((await pending())[0].handle, listed.handle));
-  await ui.submit("Delete");
+  await ui.submit("Cancel schedule");
   await ui.seesNames(["weekly"]);
   assert.deepEqual(
     (await pending()).map(({ name }) => name),
     ["weekly", "trial"],
   );
+});
+
+consoleTest("the state of a schedule's last run is two clicks from the overview", async ({ t, broker, page, ui }) => {
+  const worker = await startMailer(t, broker);
+  await broker.publish("jobs", ['{"customer": "acme"}'], { topic: "invoice", name: "monthly", every: "1s" });
+  await broker.publish("jobs", ["{}"], { topic: "export", name: "export", key: "export", every: "365d" });
+  await ui.open("/");
+  await page.getByRole("link", { name: "jobs", exact: true }).click();
+  await ui.follow(/^Schedules/);
+  await ui.sees("dead", ui.row("monthly"));
+  await ui.sees("None recorded", ui.row("export"));
+  await ui.click("Cancel", ui.row("export"));
+  await ui.submit("Cancel schedule");
+  await ui.seesNames(["invoice"]);
+
+  await worker.proceed();
+  await ui
+    .row("monthly")
+    .getByRole("link", { name: /^succeeded/ })
+    .click();
+  await ui.seesTitle(/^Job /);
+  await ui.seesState("succeeded");
 });

@@ -23,7 +23,7 @@ async function deployBadly(t, broker) {
   return worker;
 }
 
-consoleTest("one failing task of 20 is named, traced, paused and redriven", async ({ t, broker, page, ui }) => {
+consoleTest("one failing task of 20 is named, traced, paused and retried", async ({ t, broker, page, ui }) => {
   const worker = await deployBadly(t, broker);
   const { task } = ui;
   const pausedTopics = async () => (await broker.get(SUBSCRIBER)).paused_topics;
@@ -31,42 +31,48 @@ consoleTest("one failing task of 20 is named, traced, paused and redriven", asyn
   await ui.open("/");
   await ui.sees("jobs / tasks / send_invoice");
   assert.doesNotMatch(await page.content(), /chore/);
+  // Its dead jobs belong to the same incident.
+  const incident = page.locator(".incident");
+  await ui.sees(/^\+\d$/, incident);
+  assert.equal(await incident.getByRole("link").count(), 1);
+  assert.ok((await incident.boundingBox()).height < 50);
+  await ui.click("More about this problem");
+  await incident.getByRole("link", { name: /^dead letters/ }).waitFor();
   await ui.follow(/task failing.*send_invoice.*KeyError/);
   await ui.sees(/in look_up_vat/, page.locator("pre"));
   assert.equal(await task("").count(), 20);
-  await ui.seesTask("send_invoice", { Finished: "0", Failed: "6", "Dead letters": "3" });
-  await ui.seesTask("\\07", { Finished: "3", Failed: "0", "Dead letters": "0" });
+  await ui.seesTask("send_invoice", { Succeeded: "0", "Failed attempts": "6", Dead: "3" });
+  await ui.seesTask("\\07", { Succeeded: "3", "Failed attempts": "0", Dead: "0" });
 
   await ui.click("Pause", task("send_invoice"));
   await ui.sees("paused", task("send_invoice"));
   assert.deepEqual(await pausedTopics(), ["send_invoice"]);
   await broker.publish("jobs", [ARGUMENTS], { topic: "send_invoice" });
-  await ui.seesStat("Waiting", "1");
-  await ui.seesStat("Ready", "0");
+  await ui.seesStat("Queued or retrying", "1");
 
-  // Another task's dead letter is neither counted nor redriven.
+  // Another task's dead job is neither counted nor retried.
   await ui.click("Pause", task("\\07"));
   await ui.sees("paused", task("\\07"));
   const { partition, ids } = await broker.publish("jobs", [ARGUMENTS], { topic: CHORES[7] });
-  await ui.seesStat("Waiting", "2");
+  await ui.seesStat("Queued or retrying", "2");
   await broker.post(`${SUBSCRIBER}/interrupt`, { partition, id: ids[0] });
-  await ui.seesStat("Dead letters", "4");
+  await ui.seesStat("Dead", "4");
 
-  worker.proceed();
+  await worker.proceed();
   await ui.click("Unpause", task("\\07"));
   await eventually(async () => assert.deepEqual(await pausedTopics(), ["send_invoice"]));
-  await ui.click("Redrive", task("send_invoice"));
-  await ui.sees("Redrive 3 dead letters of send_invoice?", ui.dialog);
-  await ui.submit("Unpause and redrive");
-  await ui.sees("tasks accepted 3 dead letters.");
-  await ui.seesStat("Dead letters", "1");
-  await ui.seesStat("Lag", "0");
+  await ui.click("Retry all", task("send_invoice"));
+  await ui.sees("Retry 3 jobs of send_invoice?", ui.dialog);
+  await ui.sees("run when you unpause it", ui.dialog);
+  await ui.submit("Retry jobs");
+  await ui.sees("Retried 3 jobs of send_invoice.");
+  await ui.seesStat("Dead", "1");
+  await ui.click("Unpause", task("send_invoice"));
+  await ui.seesTask("send_invoice", { "Queued or retrying": "0", Succeeded: "4", Dead: "0" });
   await task("send_invoice")
     .getByRole("img", { name: /^[1-9]\d*% of the attempts failed/ })
     .waitFor();
 
-  await ui.follow("Show dead letters");
-  await ui.sees("No dead letter matches");
   await ui.follow("Workers 1");
   await ui.click("Details", ui.row(/200 of 4/));
   await ui.sees("send_invoice", page.getByRole("region", { name: "Workers" }));
@@ -80,8 +86,7 @@ consoleTest(
   async ({ t, broker, page, ui }) => {
     await deployBadly(t, broker);
     await broker.post(`${SUBSCRIBER}/pause-topics`, { topics: ["send_invoice"] });
-    const { ids } = await broker.publish("jobs", [ARGUMENTS], { topic: "send_invoice", key: "confidential-key" });
-    const offersNothing = async () => assert.equal(await ui.button(/^(Pause|Unpause|Redrive|Stop|Run now|Set aside)/).count(), 0);
+    const [queued] = (await broker.publish("jobs", [ARGUMENTS], { topic: "send_invoice", key: "confidential-key" })).job_ids;
     const bodies = [];
     page.on("response", (response) => bodies.push(response.text().catch(String)));
 
@@ -89,16 +94,14 @@ consoleTest(
     await ui.signIn(broker.tokens.viewer);
     await ui.follow(/task failing.*send_invoice/);
     await ui.sees("Stack traces need the grant");
-    await offersNothing();
     for (const [link, text] of [
-      ["Show jobs", ids[0]],
-      ["Show failed attempts", "Endpoint or error"],
-      ["Show dead letters", "Message content is hidden"],
-      [/^\d+:\d+$/, "Delivery to tasks"],
+      ["Queued or retrying: 1", queued],
+      ["Dead: 3", "KeyError"],
+      ["Failed attempts: 6", "Endpoint or error"],
+      [/^\d+-\d+-\d+$/, "Arguments, keys and stack traces need the grant"],
     ]) {
-      await ui.follow(link);
-      await ui.sees(text);
-      await offersNothing();
+      await page.getByRole("region", { name: "Tasks" }).getByRole("link", { name: link }).click();
+      await ui.sees(text, page.locator("main > :not(.terse)"));
       await page.goBack();
       await ui.sees("Stack traces need the grant");
     }
@@ -107,9 +110,8 @@ consoleTest(
     await ui.click("Sign out");
     await ui.signIn(broker.tokens.developer);
     await ui.sees(/in look_up_vat/, page.locator("pre"));
-    await ui.follow("Show jobs");
+    await ui.task("send_invoice").getByRole("link", { name: "Queued or retrying" }).click();
     await ui.sees(ARGUMENTS, ui.row("confidential-key"));
-    await offersNothing();
   },
   { principals: { viewer: "monitor:jobs", developer: "consume:jobs" } },
 );

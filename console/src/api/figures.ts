@@ -1,5 +1,6 @@
 import { queryString, queuePath, subscriberPath } from "../lib/paths";
 import { useGrants } from "./grants";
+import type { Owner } from "./parts";
 import { useResource } from "./resource";
 import type { History, Lag, TaskHistory, Usage } from "./types";
 
@@ -11,8 +12,8 @@ export function useHistory(queue?: string, subscriber?: string) {
   return useResource<History>(useGrants(queue ?? "*")("monitor") ? path : null, SLOW_POLL_MS).data;
 }
 
-export const useTaskHistory = (queue: string, subscriber: string): TaskHistory | undefined =>
-  useResource<TaskHistory>(`${subscriberPath(queue, subscriber)}/task-history`, SLOW_POLL_MS).data;
+export const useTaskHistory = (owner?: Owner): TaskHistory | undefined =>
+  useResource<TaskHistory>(owner ? `${subscriberPath(owner.queue, owner.name)}/task-history` : null, SLOW_POLL_MS).data;
 
 export const useUsage = () => useResource<Usage>(useGrants("*")("monitor") ? "/usage" : null, SLOW_POLL_MS).data;
 

@@ -12,23 +12,22 @@ export interface Paging {
   next?: () => void;
 }
 
-const nextCursor = (page: Page): string | null | undefined => (page.more ? (page.next_cursor ?? page.cursor) : undefined);
+const nextCursor = (page: Page): string | null | undefined =>
+  page.more === false ? undefined : (page.next_cursor ?? page.cursor);
 
 /** One page of a listing that has a cursor. A search can return empty pages; a limited number of them is skipped. */
-export function usePages<P extends Page>(
-  path: string,
-  query: Query,
+export function usePagesOf<P extends Page>(
+  listing: string,
+  read: (cursor?: string) => Promise<P>,
   rows: (page: P) => unknown[],
   intervalMs: number | null,
 ): Resource<P> & Paging {
-  const listing = path + queryString(query);
   const [visited, setVisited] = useState({ listing, cursors: [] as string[] });
   const cursors = visited.listing === listing ? visited.cursors : [];
   const load = async (signal: AbortSignal) => {
-    const read = (cursor?: string | null) => get<P>(path, { ...query, limit: PAGE_SIZE, cursor });
     let page = await read(cursors.at(-1));
     for (let i = 1; i < MAX_EMPTY_PAGES && nextCursor(page) && !rows(page).length && !signal.aborted; i++)
-      page = await read(nextCursor(page));
+      page = await read(nextCursor(page) ?? undefined);
     return page;
   };
   const page = useLoader(`${listing} ${cursors.at(-1)}`, load, intervalMs);
@@ -39,3 +38,12 @@ export function usePages<P extends Page>(
     next: cursor ? () => setVisited({ listing, cursors: [...cursors, cursor] }) : undefined,
   };
 }
+
+/** For a listing that takes one request for a page. */
+export const usePages = <P extends Page>(
+  path: string,
+  query: Query,
+  rows: (page: P) => unknown[],
+  intervalMs: number | null,
+): Resource<P> & Paging =>
+  usePagesOf(path + queryString(query), (cursor) => get<P>(path, { ...query, limit: PAGE_SIZE, cursor }), rows, intervalMs);

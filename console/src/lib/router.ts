@@ -1,4 +1,4 @@
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { useWindowEvent } from "./events";
 
 export interface Route {
@@ -8,6 +8,12 @@ export interface Route {
 
 export function navigate(path: string) {
   location.hash = path;
+}
+
+/** Replaces this page in the history, so that Back does not return to it and leave again. */
+export function Redirect({ to }: { to: string }): null {
+  useLayoutEffect(() => location.replace(`#${to}`), [to]);
+  return null;
 }
 
 function decode(segment: string): string {

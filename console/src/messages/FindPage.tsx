@@ -5,10 +5,12 @@ import { useGrants } from "../api/grants";
 import { POLL_MS, useLoader, useResource } from "../api/resource";
 import type { Explanation } from "../api/types";
 import { NONE } from "../lib/format";
-import { messagePath, queuePath } from "../lib/paths";
+import { jobPagePath, messagePath, queuePath } from "../lib/paths";
+import { Redirect } from "../lib/router";
+import { useTaskSubscriber } from "../tasks/subscribers";
 import { Badge } from "../ui/Badge";
 import { Card, Chips, Facts, PageHeader } from "../ui/layout";
-import { Empty, Loaded, Restricted, Warnings } from "../ui/states";
+import { Empty, Loaded, Loading, Restricted, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
 import { FindJob } from "./FindJob";
@@ -56,12 +58,6 @@ function Result({ queue, text }: { queue: string; text: string }): VNode {
   return partition === undefined ? <ById queue={queue} id={id} /> : <Redirect to={messagePath(queue, { partition, id })} />;
 }
 
-/** Replaces this page in the history, so that Back does not return to it and leave again. */
-function Redirect({ to }: { to: string }): null {
-  useLayoutEffect(() => location.replace(`#${to}`), [to]);
-  return null;
-}
-
 function ByHandle({ queue, handle }: { queue: string; handle: string }): VNode {
   // The broker searches the partition for a put that is no longer pending, so that answer is not polled.
   const [isSettled, setSettled] = useState(false);
@@ -70,7 +66,10 @@ function ByHandle({ queue, handle }: { queue: string; handle: string }): VNode {
   // Before 0.1.4, Django's ids had no prefix, so they look like the handles of another queue.
   const mayBeId = useGrants(queue)("consume") && hasStatus(explanation.error, 404);
   useLayoutEffect(() => setSettled(mayBeId || (!!state && state !== "delayed")), [state, mayBeId]);
+  const name = useTaskSubscriber(queue);
   if (mayBeId) return <ByInventedId queue={queue} id={handle} />;
+  if (name === undefined) return <Loading />;
+  if (name && explanation.data && !explanation.data.id) return <Redirect to={jobPagePath({ queue, name }, handle)} />;
   const pending = ({ state, outcome, text, deliver_at }: Explanation): VNode => (
     <Card title="Delayed put" actions={<a href={`#${queuePath(queue)}/delayed`}>Open delayed messages</a>}>
       <Facts

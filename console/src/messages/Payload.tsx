@@ -1,4 +1,4 @@
-import type { RenderableProps } from "preact";
+import type { ComponentChildren, RenderableProps } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { Content, MessageRef } from "../api/parts";
 import type { Message } from "../api/types";
@@ -7,6 +7,7 @@ import { messagePath } from "../lib/paths";
 import { Facts } from "../ui/layout";
 import { toast } from "../ui/overlays";
 import { bytesOf, headersOf, hexDump, indentJson, isJson, topicOf } from "./content";
+import { storedJobId } from "./reference";
 
 const MAX_SHOWN_BYTES = 64 * 1024;
 const MAX_COLORED_TOKENS = 5000;
@@ -23,7 +24,7 @@ function renderValue(value: Uint8Array, view: View) {
 }
 
 /** A delayed message has no id yet. */
-type Shown = Content & Partial<MessageRef>;
+type Shown = Content & Partial<MessageRef> & { jobId?: string };
 
 function download(message: Shown) {
   const link = document.createElement("a");
@@ -39,8 +40,19 @@ const copy = (text: string) =>
     () => toast("The browser denied access to the clipboard.", "bad"),
   );
 
+function identity(message: Shown): [string, ComponentChildren][] {
+  const { partition = 0, id } = message;
+  const code = (text?: string): ComponentChildren => (text ? <code class="job-id">{text}</code> : "Assigned when it is due");
+  return [
+    ["Id", code(id)],
+    ["Job id", code(message.jobId ?? (id && storedJobId({ partition, id })))],
+    ["Partition", partition],
+    ["Topic", <code>{topicOf(message)}</code>],
+  ];
+}
+
 /** A message's value and headers. Producers control both, so they only ever become text nodes. */
-export function Payload({ message, children }: RenderableProps<{ message: Shown }>) {
+export function Payload({ message, isJob, children }: RenderableProps<{ message: Shown; isJob?: boolean }>) {
   const text = message.value ?? undefined;
   const [value, json] = useMemo(() => [bytesOf(message), isJson(text)] as const, [text, message.value_base64]);
   const [view, setView] = useState<View>(json ? "JSON" : text === undefined ? "Hex" : "Text");
@@ -67,14 +79,7 @@ export function Payload({ message, children }: RenderableProps<{ message: Shown 
         {content}
       </pre>
       <div>
-        <Facts
-          items={[
-            ["Id", message.id ? <code>{message.id}</code> : "Assigned when it is due"],
-            ["Partition", message.partition],
-            ["Topic", <code>{topicOf(message)}</code>],
-            ["Size", bytes(value.length)],
-          ]}
-        />
+        <Facts items={[...(isJob ? [] : identity(message)), ["Size", bytes(value.length)]]} />
         {headers.length > 0 && <h3>Headers</h3>}
         <Facts items={headers.map(([name, header]) => [name, <code>{header}</code>])} />
       </div>

@@ -7,6 +7,7 @@ import { Badge, type Tone } from "../ui/Badge";
 import { Icon } from "../ui/Icon";
 import { Card } from "../ui/layout";
 import { firstProblems } from "./first";
+import { toIncidents, type Incident } from "./incidents";
 import { pathOf, subjectOf } from "./subject";
 
 /** More rows would push the rest of the page off the screen. */
@@ -32,8 +33,9 @@ interface Props {
 }
 
 export function Problems({ problems, omitted, brief }: Props): VNode {
-  const urgent = problems?.filter(needsAttention) ?? [];
-  const notices = problems?.filter((problem) => !needsAttention(problem)) ?? [];
+  const incidents = toIncidents(problems ?? []);
+  const urgent = incidents.filter(needsAttention);
+  const notices = incidents.filter((incident) => !needsAttention(incident));
   return (
     <>
       <List title="Needs attention" rows={urgent} first={FIRST_PROBLEMS} brief={brief} />
@@ -47,23 +49,13 @@ export function Problems({ problems, omitted, brief }: Props): VNode {
   );
 }
 
-function List({
-  title,
-  rows,
-  first,
-  brief,
-}: {
-  title: string;
-  rows: StatusProblem[];
-  first: number;
-  brief?: boolean;
-}): VNode | null {
+function List({ title, rows, first, brief }: { title: string; rows: Incident[]; first: number; brief?: boolean }): VNode | null {
   const [expanded, setExpanded] = useState(false);
   if (!rows.length) return null;
   const content = (
     <>
-      {(expanded ? rows : firstProblems(rows, first)).map((problem) => (
-        <Row problem={problem} brief={brief} />
+      {(expanded ? rows : firstProblems(rows, first)).map((incident) => (
+        <Row key={keyOf(incident, rows)} incident={incident} brief={brief} />
       ))}
       {rows.length > first && (
         <footer class="pager">
@@ -82,16 +74,35 @@ function List({
   );
 }
 
-function Row({ problem, brief }: { problem: StatusProblem; brief?: boolean }): VNode {
+/** An open row stays open while its text changes and other problems come and go. */
+function keyOf(incident: Incident, rows: Incident[]): string {
+  const nameOf = (row: Incident): string => `${row.kind} ${subjectOf(row)}`;
+  const name = nameOf(incident);
+  return `${name} ${rows.filter((row) => nameOf(row) === name).indexOf(incident)}`;
+}
+
+function Row({ incident, brief }: { incident: Incident; brief?: boolean }): VNode {
+  const [open, setOpen] = useState(false);
+  return (
+    <div class={open ? "incident open" : "incident"}>
+      <Line problem={incident} brief={brief} />
+      <button class="plain" aria-label="More about this problem" aria-expanded={open} onClick={() => setOpen(!open)}>
+        {incident.effects.length > 0 && <span class="count">+{incident.effects.length}</span>}
+        <Icon name="chevron" />
+      </button>
+      {open && incident.effects.map((effect) => <Line problem={effect} brief />)}
+    </div>
+  );
+}
+
+function Line({ problem, brief }: { problem: StatusProblem; brief?: boolean }): VNode {
   const path = pathOf(problem);
   return (
     <a class="problem" href={path && `#${path}`}>
       <ProblemBadge problem={problem} />
       <div>
-        {!brief && <strong>{subjectOf(problem)}</strong>}
-        <p title={problem.text}>{problem.text}</p>
+        {!brief && <strong>{subjectOf(problem)}</strong>} <p>{problem.text}</p>
       </div>
-      {path && <Icon name="chevron" />}
     </a>
   );
 }

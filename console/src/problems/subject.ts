@@ -17,8 +17,9 @@ export const subjectOf = ({ broker, queue, subscriber, topic }: StatusProblem): 
 
 export function pathOf({ kind, broker, queue, subscriber, topic, partition, message_id }: StatusProblem): string | undefined {
   if (!queue) return broker ? "/brokers" : undefined;
+  const state = TABS.get(kind) === "/jobs" ? "running" : undefined;
   if (subscriber && topic)
-    return subscriberPath(queue, subscriber) + (TABS.get(kind) ?? "/tasks") + queryString({ topic: unescapeTopic(topic) });
+    return subscriberPath(queue, subscriber) + (TABS.get(kind) ?? "/tasks") + queryString({ topic: unescapeTopic(topic), state });
   if (message_id && partition != null) return messagePath(queue, { partition, id: message_id });
-  return (subscriber ? subscriberPath(queue, subscriber) : queuePath(queue)) + (TABS.get(kind) ?? "");
+  return (subscriber ? subscriberPath(queue, subscriber) : queuePath(queue)) + (TABS.get(kind) ?? "") + queryString({ state });
 }

@@ -41,18 +41,16 @@ function CancelDelivery({ queue, put }: Props): VNode {
   );
 }
 
-function CancelSchedule({ queue, put }: Props): VNode {
+export function CancelSchedule({ queue, put }: Props): VNode {
   const submit = (): Promise<string> => cancelPut(queue, put).then(() => "Cancelled the schedule.");
   return (
-    <FormDialog title="Cancel this schedule?" action="Delete" danger submit={submit}>
+    <FormDialog title="Cancel this schedule?" action="Cancel schedule" dismiss="Close" danger submit={submit}>
       <p>
         This deletes the schedule <Naming {...put} /> (<Recurrence {...put} />
-        ). Messages that it has already released are kept.
+        ). Its earlier runs are not affected.
       </p>
       {put.name && put.name === put.key && put.name === put.topic && (
-        <p>
-          Running workers will declare it again if it is in their code. To stop its jobs, use <code>hqueue pause --topic</code>.
-        </p>
+        <p>Running workers will declare it again if it is in their code. To stop its jobs, pause the task.</p>
       )}
     </FormDialog>
   );

@@ -10,14 +10,14 @@ import { isSchedule, readPut } from "./delayedPuts";
 
 const MESSAGES_SHOWN = 10;
 
-export function DelayedDetails({ queue, put }: { queue: string; put: DelayedPut }): VNode {
+export function DelayedDetails({ queue, put, isJob }: { queue: string; put: DelayedPut; isJob?: boolean }): VNode {
   const content = useLoader(`${queue} ${put.handle}`, () => readPut(queue, put, MESSAGES_SHOWN), null);
   // A schedule's message stays on screen while that of its next occurrence loads.
   const shown = useRef<DelayedMessages>();
   shown.current = content.data ?? shown.current;
   return (
     <Loaded from={{ ...content, data: shown.current }}>
-      {({ messages, more }) => (
+      {({ messages, job_ids, more }) => (
         <>
           <p class="muted caption">
             {isSchedule(put) ? (
@@ -32,7 +32,7 @@ export function DelayedDetails({ queue, put }: { queue: string; put: DelayedPut 
             {more && `. Showing ${messages.length} of ${plural(put.messages, "message")}.`}
           </p>
           {messages.map((message, i) => (
-            <Payload key={i} message={{ ...message, partition: put.partition }} />
+            <Payload key={i} message={{ ...message, partition: put.partition, jobId: job_ids[i] }} isJob={isJob} />
           ))}
         </>
       )}

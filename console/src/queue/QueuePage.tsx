@@ -3,7 +3,8 @@ import { useGrants } from "../api/grants";
 import { useResource } from "../api/resource";
 import type { QueueDescription, QueueStatus } from "../api/types";
 import { bytes, count, sum } from "../lib/format";
-import { queuePath } from "../lib/paths";
+import { queuePath, subscriberPath } from "../lib/paths";
+import { Redirect } from "../lib/router";
 import { formatDuration } from "../lib/units";
 import { FindJob } from "../messages/FindJob";
 import { MessageBrowser } from "../messages/MessageBrowser";
@@ -13,10 +14,11 @@ import { TrafficCharts } from "../overview/TrafficCharts";
 import { Problems } from "../problems/Problems";
 import { oldestText, totalLagText } from "../subscriber/lag";
 import { LISTED } from "../subscriber/SubscriberList";
+import { taskSubscriberOf } from "../tasks/subscribers";
 import { Icon } from "../ui/Icon";
 import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
 import { openDialog } from "../ui/overlays";
-import { Loaded, Restricted } from "../ui/states";
+import { Loaded, Loading, Restricted } from "../ui/states";
 import { DelayedMessages } from "./DelayedMessages";
 import { Partitions } from "./Partitions";
 import { Schedules } from "./Schedules";
@@ -81,12 +83,21 @@ export function QueuePage({ name, tab, params }: { name: string; tab?: string; p
     },
     { id: "settings", label: "Settings", content: <Settings queue={queue} /> },
   ];
+  const worker = status.data && taskSubscriberOf(status.data);
+  if (!tab && worker) return <Redirect to={subscriberPath(name, worker)} />;
+  // The status decides which page this queue opens on.
+  if (!tab && may("monitor") && !status.data && !status.error) return <Loading />;
   return (
     <Loaded from={description}>
       {(queue) => (
         <>
           <PageHeader title={name} state={queue.state} parents={[["Queues", "/queues"]]}>
             {may("monitor") && <FindJob queue={name} />}
+            {worker && (
+              <a class="button" href={`#${subscriberPath(name, worker)}`}>
+                Tasks and jobs
+              </a>
+            )}
             {may("produce") && (
               <button class="primary" onClick={() => openDialog(<Publish queue={queue} />)}>
                 <Icon name="plus" />

@@ -2,7 +2,9 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { hasStatus } from "../api/client";
 import { allows } from "../api/grants";
 import type { Session } from "../api/types";
+import { JobPage } from "../jobs/JobPage";
 import { useWindowEvent } from "../lib/events";
+import { jobPagePath, TASK_SUBSCRIBER } from "../lib/paths";
 import { useRoute, type Route } from "../lib/router";
 import { FindPage } from "../messages/FindPage";
 import { MessagePage } from "../messages/MessagePage";
@@ -27,17 +29,13 @@ function pageFor({ segments, params }: Route, mayMonitor: boolean) {
   if (section === "queues") {
     if (!queue) return <QueuesPage key="/queues" />;
     if (tab === "find") return <FindPage key={`${queue}?${params}`} queue={queue} text={params.get("job") ?? ""} />;
+    if (tab === "jobs" && item) {
+      const owner = { queue, name: params.get("subscriber") ?? TASK_SUBSCRIBER };
+      return <JobPage key={jobPagePath(owner, item)} owner={owner} id={item} />;
+    }
     if (!item) return <QueuePage key={queue} name={queue} tab={tab} params={params} />;
     if (tab === "subscribers")
-      return (
-        <SubscriberPage
-          key={`${queue}/${item}`}
-          queue={queue}
-          name={item}
-          tab={subtab}
-          topic={params.get("topic") ?? undefined}
-        />
-      );
+      return <SubscriberPage key={`${queue}/${item}`} queue={queue} name={item} tab={subtab} params={params} />;
     if (tab === "partitions" && /^\d+:\d+$/.test(id))
       return <MessagePage key={segments.join("/")} queue={queue} partition={Number(item)} id={id} />;
   }

@@ -1,6 +1,7 @@
 import type { Session } from "../api/types";
 import { count } from "../lib/format";
 import { useCluster } from "../overview/cluster";
+import { toIncidents } from "../problems/incidents";
 import { needsAttention } from "../problems/Problems";
 import { Icon } from "../ui/Icon";
 import { toggleTheme } from "./theme";
@@ -13,7 +14,7 @@ interface Props {
 }
 
 export function Sidebar({ session, section, onFind, onSignOut }: Props) {
-  const problems = useCluster().data?.problems?.filter(needsAttention).length;
+  const problems = toIncidents(useCluster().data?.problems ?? []).filter(needsAttention).length;
   const link = (target: string) => ({ href: `#/${target}`, "aria-current": target === section && ("page" as const) });
   const readOnly = session.grants.every((grant) => grant.startsWith("monitor:"));
   return (

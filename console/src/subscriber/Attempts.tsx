@@ -4,6 +4,7 @@ import type { Attempt, Attempts as AttemptList } from "../api/types";
 import type { FormValues } from "../lib/form";
 import { age, count, NONE } from "../lib/format";
 import { messagePath, queryString, subscriberPath, type Query } from "../lib/paths";
+import { storedJobId } from "../messages/reference";
 import { TopicField, topicLabel, type TopicFilter } from "../tasks/TopicField";
 import { Badge } from "../ui/Badge";
 import { Field } from "../ui/Field";
@@ -15,7 +16,14 @@ import { Time } from "../ui/Time";
 import { Trace } from "../ui/Trace";
 
 const ATTEMPTS_POLL_MS = 5000;
-const OUTCOMES = Object.entries({ "": "Any", delivered: "Delivered", failed: "Failed", rejected: "Rejected", busy: "Busy" });
+const OUTCOMES = Object.entries({
+  "": "Any",
+  delivered: "Delivered",
+  failed: "Failed",
+  rejected: "Rejected",
+  busy: "Busy",
+  cut_off: "Cut off",
+});
 
 const keyOf = ({ at, partition, id, attempt, outcome }: Attempt) => [at, partition, id, attempt, outcome].join();
 
@@ -25,6 +33,7 @@ const details = (row: Attempt) => (
       items={[
         ["Time", <Time at={row.at} />],
         ["Endpoint", <code>{row.endpoint}</code>],
+        ["Job id", <code class="job-id">{row.job_id ?? storedJobId(row)}</code>],
         ["Partition", row.partition],
         ["Topic", row.topic ? <code>{row.topic}</code> : NONE],
         ["Messages", count(row.messages)],
@@ -65,7 +74,7 @@ export function Attempts({ queue, name, topic, tasks }: TopicFilter & { queue: s
     <div class="card">
       <SearchForm search={(values) => setFilter(readFilter(values))}>
         <Field label="Message" name="message" placeholder="A job id, message id or webhook-id" />
-        <TopicField topic={topic} tasks={tasks} placeholder="Of a failure" />
+        <TopicField topic={topic} tasks={tasks} />
         <Field label="Outcome" name="outcome" choices={OUTCOMES} />
       </SearchForm>
       <Loaded from={list}>

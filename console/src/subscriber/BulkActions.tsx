@@ -1,13 +1,14 @@
-import type { RenderableProps } from "preact";
+import type { ComponentChildren, RenderableProps } from "preact";
 import { useState } from "preact/hooks";
-import { send, toError } from "../api/client";
-import type { ListedSubscriber } from "../api/types";
+import { get, send, toError } from "../api/client";
+import { useLoader } from "../api/resource";
+import type { DeadLetterCount, ListedSubscriber } from "../api/types";
 import { plural, sum } from "../lib/format";
 import { subscriberPath } from "../lib/paths";
 import { FormDialog } from "../ui/FormDialog";
 import { Chips } from "../ui/layout";
-import { Warnings } from "../ui/states";
-import { redrive } from "./Redrive";
+import { ErrorNotice, Warnings } from "../ui/states";
+import { redrive, SetAsideNotice } from "./Redrive";
 
 /** A browser opens six connections to a host, and the page needs some of them for polling. */
 const CONCURRENCY = 3;
@@ -21,12 +22,14 @@ interface Props extends Selection {
   /** The action in the past tense. */
   done: string;
   apply: (subscriber: ListedSubscriber, closed: AbortSignal) => Promise<unknown>;
+  notes?: ComponentChildren;
+  disabled?: boolean;
 }
 
 export const fullName = ({ queue, name }: { queue: string; name: string }) => `${queue} / ${name}`;
 
 /** A failure does not stop the other subscribers, and submitting again repeats only those that failed. */
-function BulkDialog({ subscribers, action, done, apply, children }: RenderableProps<Props>) {
+function BulkDialog({ subscribers, action, done, apply, notes, disabled, children }: RenderableProps<Props>) {
   const [remaining, setRemaining] = useState(subscribers);
   const [failures, setFailures] = useState<string[]>([]);
   const all = plural(subscribers.length, "subscriber");
@@ -53,8 +56,9 @@ function BulkDialog({ subscribers, action, done, apply, children }: RenderablePr
   };
   const finished = subscribers.length - remaining.length;
   return (
-    <FormDialog title={`${action} ${all}?`} action={action} submit={submit}>
+    <FormDialog title={`${action} ${all}?`} action={action} disabled={disabled} submit={submit}>
       <p>{children}</p>
+      {notes}
       {finished > 0 && <progress value={finished} max={subscribers.length} aria-label="Finished" />}
       <Warnings items={failures} />
       <Chips items={remaining.map(fullName)} />
@@ -80,12 +84,35 @@ export function ResumeMany({ subscribers }: Selection) {
   );
 }
 
+async function countSetAside(subscribers: ListedSubscriber[], signal: AbortSignal): Promise<number> {
+  let letters = 0;
+  for (const { queue, name } of subscribers) {
+    if (signal.aborted) break;
+    letters += (await get<DeadLetterCount>(`${subscriberPath(queue, name)}/dead-letter-count`)).set_aside ?? 0;
+  }
+  return letters;
+}
+
 export function RedriveMany({ subscribers }: Selection) {
   const apply: Props["apply"] = ({ queue, name, dead_letters }, closed) =>
     redrive({ path: subscriberPath(queue, name), name, total: dead_letters }, closed);
   const letters = sum(subscribers, (subscriber) => subscriber.dead_letters);
+  const setAside = useLoader("set aside", (signal) => countSetAside(subscribers, signal), null);
+  const notes = (
+    <>
+      <SetAsideNotice jobs={setAside.data} />
+      <ErrorNotice error={setAside.error} />
+    </>
+  );
   return (
-    <BulkDialog subscribers={subscribers} action="Redrive" done="Redrove the dead letters of" apply={apply}>
+    <BulkDialog
+      subscribers={subscribers}
+      action="Redrive"
+      done="Redrove the dead letters of"
+      apply={apply}
+      notes={notes}
+      disabled={setAside.data === undefined && !setAside.error}
+    >
       This pushes {plural(letters, "dead letter")} again. Each stays a dead letter until its subscriber accepts it.
     </BulkDialog>
   );

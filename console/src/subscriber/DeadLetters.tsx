@@ -79,17 +79,19 @@ export function DeadLetters({ queue, name, total, topic, tasks }: TopicFilter & 
       <button class="danger" onClick={() => openDialog(<DropLetters {...target} />)}>
         Drop {scope}
       </button>
-      <button class="primary" onClick={() => openDialog(<Redrive {...target} />)}>
-        Redrive {scope}
-      </button>
+      {!tasks && (
+        <button class="primary" onClick={() => openDialog(<Redrive {...target} />)}>
+          Redrive {scope}
+        </button>
+      )}
     </>
   );
   const redrive = (letter: DeadLetter) => (
     <button onClick={() => openDialog(<Redrive {...target} letters={[letter]} />)}>Redrive</button>
   );
-  const columns = isAdmin
-    ? [checkboxes, ...letterColumns(tasks), { title: "Actions", header: "", cell: redrive }]
-    : letterColumns(tasks);
+  const columns = isAdmin ? [checkboxes, ...letterColumns(tasks)] : letterColumns(tasks);
+  // Dead jobs are retried from the list of jobs.
+  if (isAdmin && !tasks) columns.push({ title: "Actions", header: "", cell: redrive });
   const details = (letter: DeadLetter) => (
     <>
       <Notice tone="bad">

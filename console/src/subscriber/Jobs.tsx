@@ -7,7 +7,7 @@ import type { FormValues } from "../lib/form";
 import { age, count, NONE, plural } from "../lib/format";
 import { messagePath, queryString, queuePath, subscriberPath } from "../lib/paths";
 import { refOf } from "../messages/content";
-import { TopicField, type TopicFilter } from "../tasks/TopicField";
+import { TopicField } from "../tasks/TopicField";
 import { Badge } from "../ui/Badge";
 import { Field } from "../ui/Field";
 import { Card } from "../ui/layout";
@@ -79,7 +79,7 @@ const WAITING: Column<Job>[] = [
   { title: "Due", cell: dueCell, class: "number" },
 ];
 
-export function Jobs({ queue, name, topic, tasks }: TopicFilter & { queue: string; name: string }): VNode {
+export function Jobs({ queue, name, topic }: { queue: string; name: string; topic?: string }): VNode {
   const [selector, setSelector] = useState<Selector>({ topic });
   const mayConsume = useGrants(queue)("consume");
   const search = (values: FormValues): void => {
@@ -92,7 +92,7 @@ export function Jobs({ queue, name, topic, tasks }: TopicFilter & { queue: strin
     <>
       <div class="card">
         <SearchForm search={search}>
-          <TopicField topic={topic} tasks={tasks} />
+          <TopicField topic={topic} />
           {mayConsume && <Field label="Key" name="key" exact="name" placeholder="Any" />}
         </SearchForm>
       </div>

@@ -3,7 +3,7 @@ import { send, toError } from "../api/client";
 import type { MessageRef } from "../api/parts";
 import { useResource } from "../api/resource";
 import type { DeadLetterCount, Dropped, Redriven } from "../api/types";
-import { plural } from "../lib/format";
+import { count, plural } from "../lib/format";
 import { queryString, type Query } from "../lib/paths";
 import { FormDialog } from "../ui/FormDialog";
 import { ErrorNotice, Notice } from "../ui/states";
@@ -22,20 +22,36 @@ const selection = ({ letters, filter }: Target) =>
   letters ? { ids: letters.map(({ partition, id }) => ({ partition, id })) } : filter ? { filter } : { all: true };
 const describe = (letters: number) => plural(letters, "dead letter");
 
-/** How many letters the target has. If the broker cannot count those of a filter, the action is still offered. */
-function useScope({ path, letters, filter, total }: Target): {
+interface Scope {
   text: string;
   count?: number;
+  setAside?: number | null;
   isCounting?: boolean;
   error?: Error;
-} {
-  const asks = filter && !letters;
-  const { data, error } = useResource<DeadLetterCount>(asks ? `${path}/dead-letter-count${queryString(filter)}` : null, null);
-  if (asks && !data) return { text: "all matching dead letters", isCounting: !error, error };
-  const count = data?.count ?? letters?.length ?? total;
-  const topic = asks && filter.topic ? ` of ${String(filter.topic)}` : "";
-  return { text: (data?.exact === false ? "at least " : "") + describe(count) + topic, count };
 }
+
+/** How many letters the target has. If the broker cannot count them, the action is still offered. */
+function useScope({ path, letters, filter, total }: Target): Scope {
+  const { data, error } = useResource<DeadLetterCount>(
+    letters ? null : `${path}/dead-letter-count${queryString(filter ?? {})}`,
+    null,
+  );
+  if (letters) return { text: describe(letters.length), count: letters.length };
+  if (!data) return { text: filter ? "all matching dead letters" : describe(total), isCounting: !error, error };
+  const topic = filter?.topic ? ` of ${String(filter.topic)}` : "";
+  return {
+    text: (data.exact === false ? "at least " : "") + describe(data.count) + topic,
+    count: data.count,
+    setAside: data.set_aside,
+  };
+}
+
+export const SetAsideNotice = ({ jobs }: { jobs?: number | null }) =>
+  jobs ? (
+    <Notice tone="warn">
+      This includes {count(jobs)} that {jobs === 1 ? "was" : "were"} set aside on purpose.
+    </Notice>
+  ) : null;
 
 /** Returns how many letters the subscriber accepted, and throws if it did not accept them all. */
 export async function redrive(target: Target, stop: AbortSignal, onProgress?: (accepted: number) => void): Promise<number> {
@@ -61,26 +77,18 @@ export async function redrive(target: Target, stop: AbortSignal, onProgress?: (a
   return accepted;
 }
 
-/** The broker does not redrive the letters of a paused topic, so the dialog offers to unpause `pausedTopic` first. */
-export function Redrive({ pausedTopic, ...target }: Target & { pausedTopic?: string }) {
-  const { path, name } = target;
+export function Redrive(target: Target) {
+  const { name } = target;
   const scope = useScope(target);
   const [progress, setProgress] = useState(0);
-  const submit = async (_: unknown, closed: AbortSignal) => {
-    if (pausedTopic) await send("POST", `${path}/unpause-topics`, { topics: [pausedTopic] });
-    return `${name} accepted ${describe(await redrive(target, closed, setProgress))}.`;
-  };
+  const submit = async (_: unknown, closed: AbortSignal) =>
+    `${name} accepted ${describe(await redrive(target, closed, setProgress))}.`;
   return (
-    <FormDialog
-      title={`Redrive ${scope.text}?`}
-      disabled={scope.isCounting}
-      action={pausedTopic ? "Unpause and redrive" : "Redrive"}
-      submit={submit}
-    >
+    <FormDialog title={`Redrive ${scope.text}?`} disabled={scope.isCounting} action="Redrive" submit={submit}>
       <p>
         Each message is pushed to {name} again, outside its partition's order. It stays a dead letter until {name} accepts it.
       </p>
-      {pausedTopic && <Notice tone="warn">This task is paused. Unpausing it also lets its waiting jobs run.</Notice>}
+      <SetAsideNotice jobs={scope.setAside} />
       <ErrorNotice error={scope.error} />
       {progress > 0 && <progress value={progress} max={scope.count ?? target.total} aria-label="Redriven" />}
     </FormDialog>

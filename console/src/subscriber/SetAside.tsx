@@ -6,7 +6,6 @@ import type { CancelledJobs, SkippedJobs, SubscriberDetails } from "../api/types
 import type { FormValues } from "../lib/form";
 import { count, plural } from "../lib/format";
 import { queryString, queuePath, subscriberPath } from "../lib/paths";
-import { stillToStore } from "../tasks/backlog";
 import { Field } from "../ui/Field";
 import { FormDialog } from "../ui/FormDialog";
 import { openDialog } from "../ui/overlays";
@@ -21,6 +20,15 @@ interface Props {
 
 const amount = (jobs: number, noun: string, isPartial?: boolean | null): string =>
   (isPartial ? "at least " : "") + plural(jobs, noun);
+
+/**
+ * Estimates how many of the skipped jobs are not dead letters yet. Counting them would read the whole backlog, so this compares the
+ * status with the one before the skip. The lag ends the wait if letters are dropped meanwhile, or if a running job succeeds.
+ */
+function stillToStore(skipped: number, before: SubscriberDetails, now: SubscriberDetails): number {
+  const stored = now.dead_letters - before.dead_letters;
+  return Math.max(0, Math.min(skipped, skipped - stored, now.lag_messages));
+}
 
 /** Returns the sentence that reports it. */
 async function cancelDelayed(queue: string, selector: Selector): Promise<string> {
@@ -55,7 +63,7 @@ function SetAside({ queue, name, selector }: Props): VNode {
       await new Promise((resolve) => setTimeout(resolve, POLL_MS));
       // The broker goes on regardless, so a failed poll must not look like a failed skip.
       const now = await get<SubscriberDetails>(path).catch(() => undefined);
-      if (now) left = Math.min(left, stillToStore(messages, before, now, selector.topic));
+      if (now) left = Math.min(left, stillToStore(messages, before, now));
     }
     const jobs = `${amount(messages, "job", partial)} ${describeSelector(selector)}`;
     const skipped = left > 0 || partial ? `The broker goes on setting aside ${jobs}.` : `Set aside ${jobs}.`;

@@ -1,5 +1,6 @@
 import { send } from "../api/client";
-import type { SkippedMessages, SubscriberDetails } from "../api/types";
+import { useResource } from "../api/resource";
+import type { DeletionPreview, SkippedMessages, SubscriberDetails } from "../api/types";
 import { changes, type FormValues } from "../lib/form";
 import { plural } from "../lib/format";
 import { headerLines, parseHeaders } from "../lib/headers";
@@ -7,8 +8,10 @@ import { queuePath, subscriberPath } from "../lib/paths";
 import { navigate } from "../lib/router";
 import { withLocalZone } from "../lib/units";
 import { resolvePosition } from "../messages/position";
+import { runsTasks } from "../tasks/subscribers";
 import { Field } from "../ui/Field";
 import { FormDialog } from "../ui/FormDialog";
+import { ErrorNotice, Notice } from "../ui/states";
 import { OptionFields, optionsOf } from "./options";
 import { POSITION_HINT } from "./Seek";
 
@@ -144,15 +147,36 @@ export function EditSubscriber({ queue, subscriber }: Props) {
   );
 }
 
-export function DeleteSubscriber({ queue, subscriber: { name, lag_messages } }: Props) {
+export function DeleteSubscriber({ queue, subscriber }: Props) {
+  const { name, lag_messages } = subscriber;
+  const path = subscriberPath(queue, name);
+  const { data, error } = useResource<DeletionPreview>(`${path}/deletion-preview`, null);
   const submit = async () => {
-    await send("DELETE", subscriberPath(queue, name));
+    await send("DELETE", path);
     navigate(queuePath(queue));
     return `Deleted ${name}.`;
   };
+  // Without the count, the warning must still appear.
+  const repeats = data ? data.repeated != null : runsTasks(subscriber);
+  const jobs =
+    data?.repeated == null ? "the finished jobs" : (data.exact ? "" : "about ") + plural(data.repeated, "finished job");
   return (
-    <FormDialog title={`Delete ${name}?`} action="Delete" danger confirmName={name} submit={submit}>
+    <FormDialog
+      title={`Delete the subscriber ${name}?`}
+      action="Delete"
+      danger
+      disabled={!data && !error}
+      confirmName={name}
+      submit={submit}
+    >
       <p>This permanently deletes the subscriber and its checkpoints. It has {plural(lag_messages, "undelivered message")}.</p>
+      {repeats && (
+        <Notice tone="bad">
+          This removes no jobs. The next worker creates the subscriber again, and <strong>{jobs} would run again</strong>. To
+          empty a backlog, cancel its jobs on the <a href={`#${path}/tasks`}>Tasks</a> tab, or with <code>hqueue cancel</code>.
+        </Notice>
+      )}
+      <ErrorNotice error={error} />
     </FormDialog>
   );
 }

@@ -5,6 +5,7 @@ import { useResource } from "../api/resource";
 import type { AllSubscribers, ListedSubscriber } from "../api/types";
 import { age, count, NONE } from "../lib/format";
 import { queuePath, subscriberPath } from "../lib/paths";
+import { runsTasks } from "../tasks/subscribers";
 import { Badge } from "../ui/Badge";
 import { Card } from "../ui/layout";
 import { openDialog } from "../ui/overlays";
@@ -91,7 +92,8 @@ export function SubscriberList({ title, rows: firstRows, total, queue, actions }
   const [selected, checkboxes] = useSelection(shown.filter(mayChange), fullName, labels);
   const paused = selected.filter((row) => row.state === "paused");
   const running = selected.filter((row) => row.state !== "paused");
-  const withLetters = selected.filter((row) => row.dead_letters > 0);
+  // Dead jobs are retried on the page of their tasks.
+  const withLetters = selected.filter((row) => row.dead_letters > 0 && !runsTasks(row));
   const columns = showsQueue ? COLUMNS.toSpliced(1, 0, QUEUE) : [...COLUMNS];
   if (shown.some(mayChange)) columns.unshift({ ...checkboxes, cell: (row) => mayChange(row) && checkboxes.cell(row) });
 

@@ -3,12 +3,12 @@ import { useGrants } from "../api/grants";
 import { useResource } from "../api/resource";
 import type { SubscriberDetails } from "../api/types";
 import { age, count, NONE } from "../lib/format";
-import { queuePath, subscriberPath } from "../lib/paths";
+import { queuePath, subscriberPath, TASK_SUBSCRIBER } from "../lib/paths";
 import { useCluster } from "../overview/cluster";
 import { Problems } from "../problems/Problems";
 import { byProcess } from "../tasks/processes";
-import { taskRows } from "../tasks/rows";
-import { Tasks } from "../tasks/Tasks";
+import { runsTasks } from "../tasks/subscribers";
+import { TasksPage } from "../tasks/TasksPage";
 import { Workers } from "../tasks/Workers";
 import { Icon } from "../ui/Icon";
 import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
@@ -30,8 +30,7 @@ const SKIPPABLE = ["retrying", "failing", "blocked", "broken"];
 
 interface View {
   tab?: string;
-  /** The task that the tab starts with. */
-  topic?: string;
+  params: URLSearchParams;
 }
 
 interface Props {
@@ -41,9 +40,25 @@ interface Props {
 
 export function SubscriberPage({ queue, name, ...view }: View & { queue: string; name: string }) {
   const resource = useResource<SubscriberDetails>(subscriberPath(queue, name));
-  const letters = useCluster().data?.queues.find((row) => row.name === queue)?.dead_letters[name];
-  if (hasStatus(resource.error, 404) && typeof letters === "number") return <Deleted queue={queue} name={name} total={letters} />;
-  return <Loaded from={resource}>{(subscriber) => <Content queue={queue} subscriber={subscriber} {...view} />}</Loaded>;
+  const row = useCluster().data?.queues.find((other) => other.name === queue);
+  const letters = row?.dead_letters[name];
+  const owner = { queue, name };
+  if (hasStatus(resource.error, 404)) {
+    if (typeof letters === "number") return <Deleted queue={queue} name={name} total={letters} />;
+    // Jobs can be enqueued before the first worker creates this subscriber.
+    if (row && name === TASK_SUBSCRIBER) return <TasksPage owner={owner} {...view} />;
+  }
+  return (
+    <Loaded from={resource}>
+      {(subscriber) =>
+        runsTasks(subscriber) ? (
+          <TasksPage owner={owner} subscriber={subscriber} {...view} />
+        ) : (
+          <Content queue={queue} subscriber={subscriber} {...view} />
+        )
+      }
+    </Loaded>
+  );
 }
 
 const Deleted = ({ queue, name, total }: { queue: string; name: string; total: number }) => (
@@ -56,13 +71,13 @@ const Deleted = ({ queue, name, total }: { queue: string; name: string; total: n
   </>
 );
 
-function Content({ queue, subscriber, tab, topic }: Props & View) {
+function Content({ queue, subscriber, tab, params }: Props & View) {
+  const topic = params.get("topic") ?? undefined;
   const { name, state, dead_letters, workers, call_latency_ms } = subscriber;
   // The broker leaves it out while there is no lag.
   const workload = subscriber.lag_messages ? subscriber.workload : { ready: 0, running: 0, waiting: 0, ready_seconds: 0 };
   const samples = useDeliveryHistory(subscriber);
-  const tasks = subscriber.tasks?.length ? taskRows(subscriber).flatMap((task) => task.topic ?? []) : undefined;
-  const list = { queue, name, topic, tasks };
+  const list = { queue, name, topic };
   const letters = (
     <Restricted action="consume" queue={queue}>
       <DeadLetters key={topic} {...list} total={dead_letters} />
@@ -77,15 +92,8 @@ function Content({ queue, subscriber, tab, topic }: Props & View) {
     { id: "options", label: "Options", content: <OptionList options={optionsOf(subscriber)} /> },
   ];
   const processes = workers && byProcess(workers);
-  if (tasks || processes?.length)
-    tabs.splice(1, 0, { id: "workers", label: "Workers", count: processes?.length, content: <Workers rows={processes ?? []} /> });
-  if (tasks)
-    tabs.unshift({
-      id: "tasks",
-      label: "Tasks",
-      count: tasks.length,
-      content: <Tasks key={topic} queue={queue} subscriber={subscriber} topic={topic} />,
-    });
+  if (processes?.length)
+    tabs.splice(1, 0, { id: "workers", label: "Workers", count: processes.length, content: <Workers rows={processes} /> });
   return (
     <>
       <PageHeader

@@ -1,28 +1,27 @@
 import type { VNode } from "preact";
 import { send } from "../api/client";
+import type { Owner } from "../api/parts";
+import { ChangeAllButton } from "../jobs/ChangeAll";
 import { subscriberPath } from "../lib/paths";
-import { Redrive } from "../subscriber/Redrive";
-import { openDialog, report } from "../ui/overlays";
+import { GrantButton } from "../ui/GrantButton";
+import { report } from "../ui/overlays";
 import type { TaskRow } from "./rows";
 
-export function TaskActions({ queue, name, task }: { queue: string; name: string; task: TaskRow }): VNode | null {
+export function TaskActions({ owner, task }: { owner: Owner; task: TaskRow }): VNode | null {
   const { label, topic, figures, isPaused } = task;
   if (!topic) return null;
-  const path = subscriberPath(queue, name);
-  const letters = figures?.dead_letters ?? 0;
-  const post = (action: string, done: string) => () =>
-    report(send("POST", `${path}/${action}`, { topics: [topic] }), `${done} ${label}.`);
-  const redrive = (
-    <Redrive path={path} name={name} total={letters} filter={{ topic }} pausedTopic={isPaused ? topic : undefined} />
-  );
+  const { ready = 0, waiting = 0 } = figures?.workload ?? {};
+  const path = `${subscriberPath(owner.queue, owner.name)}/${isPaused ? "unpause-topics" : "pause-topics"}`;
+  const toggle = (): Promise<void> =>
+    report(send("POST", path, { topics: [topic] }), `${isPaused ? "Unpaused" : "Paused"} ${label}.`);
+  const all = { owner, selectors: [{ topic }], isPaused };
   return (
     <div class="row-actions">
-      {letters > 0 && <button onClick={() => openDialog(redrive)}>Redrive</button>}
-      {isPaused ? (
-        <button onClick={post("unpause-topics", "Unpaused")}>Unpause</button>
-      ) : (
-        <button onClick={post("pause-topics", "Paused")}>Pause</button>
-      )}
+      {(!!figures?.dead_letters || (waiting > 0 && !isPaused)) && <ChangeAllButton verb="retry" {...all} />}
+      {ready + waiting > 0 && <ChangeAllButton verb="cancel" {...all} />}
+      <GrantButton needs={{ action: "admin", queue: owner.queue }} onClick={toggle}>
+        {isPaused ? "Unpause" : "Pause"}
+      </GrantButton>
     </div>
   );
 }

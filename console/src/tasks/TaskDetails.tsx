@@ -2,12 +2,13 @@ import type { VNode } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { get } from "../api/client";
 import { useGrants } from "../api/grants";
-import type { MessageRef } from "../api/parts";
+import type { MessageRef, Owner } from "../api/parts";
 import { useLoader } from "../api/resource";
 import type { Attempts, DeadLetterPage } from "../api/types";
+import { listPath } from "../jobs/listing";
 import { age } from "../lib/format";
-import { messagePath, queryString, subscriberPath } from "../lib/paths";
-import { SetAsideButton } from "../subscriber/SetAside";
+import { jobPagePath, subscriberPath } from "../lib/paths";
+import { storedJobId } from "../messages/reference";
 import { Loaded } from "../ui/states";
 import { Time } from "../ui/Time";
 import { Trace } from "../ui/Trace";
@@ -16,7 +17,7 @@ import type { TaskRow } from "./rows";
 /** Enough to look past a few deferrals, which are listed among a topic's attempts too. */
 const ATTEMPTS = 20;
 
-type Failure = MessageRef & { at: string; error?: string | null; trace?: string | null };
+type Failure = MessageRef & { job_id?: string | null; at: string; error?: string | null; trace?: string | null };
 
 /** Attempts lose their traces to newer failures and to a restart, but a dead letter keeps its own. */
 async function latestFailure(path: string, topic: string, readsLetters: boolean): Promise<Failure | null> {
@@ -27,10 +28,10 @@ async function latestFailure(path: string, topic: string, readsLetters: boolean)
   return letter && (letter.trace || !attempt) ? { ...letter, at: letter.since, error: letter.last_error } : attempt;
 }
 
-export function TaskDetails({ queue, name, task: { topic, figures } }: { queue: string; name: string; task: TaskRow }): VNode {
+export function TaskDetails({ owner, task: { topic, figures } }: { owner: Owner; task: TaskRow }): VNode {
+  const { queue, name } = owner;
   const path = subscriberPath(queue, name);
   const mayConsume = useGrants(queue)("consume");
-  const isAdmin = useGrants(queue)("admin");
   const readsLetters = mayConsume && !!figures?.dead_letters;
   // It is not polled, so that a trace stays while it is read.
   const key = topic && (figures?.last_error || readsLetters) ? `${path} ${topic}` : null;
@@ -39,11 +40,12 @@ export function TaskDetails({ queue, name, task: { topic, figures } }: { queue: 
   useEffect(() => {
     element.current?.scrollIntoView({ block: "nearest" });
   }, [!failure.data]);
-  const link = (tab: string, label: string): VNode => <a href={`#${path}/${tab}${queryString({ topic })}`}>{label}</a>;
+  const jobLink = (id: string): VNode => <a href={`#${jobPagePath(owner, id)}`}>{id}</a>;
   const describe = (found: Failure): VNode => (
     <>
       <p class="detail">
-        Job <a href={`#${messagePath(queue, found)}`}>{found.id}</a> failed at <Time at={found.at} />: <code>{found.error}</code>
+        Job {jobLink(found.job_id ?? storedJobId(found))} failed at <Time at={found.at} />:{" "}
+        <code class="error">{found.error}</code>
       </p>
       {found.trace && <Trace text={found.trace} open />}
       {!mayConsume && (
@@ -56,14 +58,12 @@ export function TaskDetails({ queue, name, task: { topic, figures } }: { queue: 
   return (
     <div ref={element}>
       {!!figures?.workload?.ready_seconds && (
-        <p class="detail">The oldest ready job has been due for {age(figures.workload.ready_seconds)}.</p>
+        <p class="detail">Its oldest job has waited for a worker for {age(figures.workload.ready_seconds)}.</p>
       )}
       {key && <Loaded from={failure}>{(found) => found && describe(found)}</Loaded>}
       <p class="detail links">
-        {link("jobs", "Show jobs")}
-        {link("attempts", "Show failed attempts")}
-        {link("dead-letters", "Show dead letters")}
-        {isAdmin && topic && <SetAsideButton queue={queue} name={name} selector={{ topic }} />}
+        <a href={`#${listPath(owner, { states: [], task: topic })}`}>Show jobs</a>
+        <a href={`#${listPath(owner, { states: ["scheduled"], task: topic })}`}>Show scheduled jobs</a>
       </p>
     </div>
   );

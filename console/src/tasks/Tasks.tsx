@@ -1,10 +1,11 @@
-import type { VNode } from "preact";
+import type { ComponentChildren, VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { useTaskHistory } from "../api/figures";
-import { useGrants } from "../api/grants";
-import type { Task } from "../api/parts";
-import type { SubscriberDetails } from "../api/types";
+import type { Owner, Task } from "../api/parts";
+import { listPath } from "../jobs/listing";
+import { PENDING_STATES } from "../jobs/states";
 import { age, count, NONE } from "../lib/format";
+import { queryString, subscriberPath } from "../lib/paths";
 import { useCluster } from "../overview/cluster";
 import { ProblemBadge } from "../problems/Problems";
 import { Badge } from "../ui/Badge";
@@ -12,7 +13,7 @@ import { Card } from "../ui/layout";
 import { Empty, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { toBars } from "./bars";
-import { taskRows, type TaskRow } from "./rows";
+import type { TaskRow } from "./rows";
 import { TaskActions } from "./TaskActions";
 import { TaskChart } from "./TaskChart";
 import { TaskDetails } from "./TaskDetails";
@@ -37,12 +38,20 @@ const NAME: Column<TaskRow> = {
   class: "fill",
 };
 
-/** A broker leaves out a figure that it does not know. */
-function counter(title: string, read: (task: Task) => number | null | undefined, extraClass = ""): Column<TaskRow> {
-  const value = ({ figures }: TaskRow): number | null | undefined => figures && read(figures);
-  const cell = (row: TaskRow): string => {
+type Figure = number | null | undefined;
+
+/** A broker leaves out a figure that it does not know. `path` is the list of the task's jobs that the figure counts. */
+function counter(title: string, read: (task: Task) => Figure, path: (task?: string) => string, extraClass = ""): Column<TaskRow> {
+  const value = ({ figures }: TaskRow): Figure => figures && read(figures);
+  const cell = (row: TaskRow): ComponentChildren => {
     const jobs = value(row);
-    return jobs == null ? NONE : count(jobs);
+    if (jobs == null) return NONE;
+    if (!row.topic) return count(jobs);
+    return (
+      <a class={jobs ? "figure" : "figure muted"} href={`#${path(row.topic)}`} aria-label={`${title}: ${count(jobs)}`}>
+        {count(jobs)}
+      </a>
+    );
   };
   return { title, cell, sortBy: (row) => value(row) ?? 0, class: `number dense ${extraClass}` };
 }
@@ -50,27 +59,45 @@ function counter(title: string, read: (task: Task) => number | null | undefined,
 const meanSeconds = ({ figures }: TaskRow): number =>
   figures ? figures.run_seconds / Math.max(1, figures.finished + figures.failed) : 0;
 
-const FIGURES: Column<TaskRow>[] = [
-  counter("Ready", (task) => task.workload?.ready),
-  counter("Running", (task) => task.workload?.running, "wide"),
-  counter("Waiting", (task) => task.workload?.waiting, "wide"),
-  counter("Finished", (task) => task.finished, "wide"),
-  counter("Failed", (task) => task.failed),
-  counter("Skipped", (task) => task.skipped, "wide"),
-  counter("Dead letters", (task) => task.dead_letters, "wide"),
-  {
-    title: "Mean time",
-    cell: (row) => (meanSeconds(row) ? age(meanSeconds(row)) : NONE),
-    sortBy: meanSeconds,
-    class: "number dense wide",
-  },
-];
+function figureColumns(owner: Owner): Column<TaskRow>[] {
+  const list =
+    (...states: string[]) =>
+    (task?: string) =>
+      listPath(owner, { states, task });
+  const failures = (topic?: string): string => `${subscriberPath(owner.queue, owner.name)}/attempts${queryString({ topic })}`;
+  return [
+    counter(
+      "Queued or retrying",
+      ({ workload }) => workload && workload.ready + workload.waiting,
+      list(...PENDING_STATES),
+      "broad",
+    ),
+    counter("Running", (task) => task.workload?.running, list("running"), "wide"),
+    counter("Succeeded", (task) => task.finished, list("succeeded"), "wide"),
+    counter("Dead", (task) => task.dead_letters, list("dead")),
+    counter("Skipped", (task) => task.skipped, list("skipped"), "wide"),
+    counter("Failed attempts", (task) => task.failed, failures, "wide"),
+    {
+      title: "Mean time",
+      cell: (row) => (meanSeconds(row) ? age(meanSeconds(row)) : NONE),
+      sortBy: meanSeconds,
+      class: "number dense wide",
+    },
+  ];
+}
 
-/** The task that `topic` names is listed first, and open. */
-export function Tasks({ queue, subscriber, topic }: { queue: string; subscriber: SubscriberDetails; topic?: string }): VNode {
-  const { name } = subscriber;
+interface Props {
+  owner: Owner;
+  rows: TaskRow[];
+  /** This task starts open. */
+  chosen?: string;
+  /** False until the first worker has created the subscriber. */
+  exists: boolean;
+}
+
+export function Tasks({ owner, rows, chosen, exists }: Props): VNode {
   const [filter, setFilter] = useState("");
-  const history = useTaskHistory(queue, name);
+  const history = useTaskHistory(exists ? owner : undefined);
   // The broker's clock. The bars move only when new samples arrive.
   const now = useCluster().data?.time_ms;
   const charts = useMemo(() => (history && now ? toBars(history, now) : undefined), [history, !now]);
@@ -80,9 +107,14 @@ export function Tasks({ queue, subscriber, topic }: { queue: string; subscriber:
     cell: ({ label }) => <TaskChart bars={charts?.byTask.get(label)} />,
     class: "dense wide",
   };
-  const columns = [NAME, chart, ...FIGURES];
-  if (useGrants(queue)("admin"))
-    columns.push({ title: "Actions", header: "", cell: (task) => <TaskActions queue={queue} name={name} task={task} /> });
+  const actions: Column<TaskRow> = { title: "Actions", header: "", cell: (task) => <TaskActions owner={owner} task={task} /> };
+  const empty = rows.length ? (
+    <Empty icon="search" title="No task matches" />
+  ) : (
+    <Empty title="No tasks yet">
+      <p>Start a worker, and its tasks appear here.</p>
+    </Empty>
+  );
   const search = (
     <input
       type="search"
@@ -95,12 +127,12 @@ export function Tasks({ queue, subscriber, topic }: { queue: string; subscriber:
     <Card title="Tasks" actions={search}>
       <Warnings items={history?.warnings} />
       <Table
-        rows={taskRows(subscriber, topic).filter(({ label = "" }) => label.toLowerCase().includes(filter.trim().toLowerCase()))}
+        rows={rows.filter(({ label = "" }) => label.toLowerCase().includes(filter.trim().toLowerCase()))}
         rowKey={({ label }) => label ?? 0}
-        columns={columns}
-        details={(task) => <TaskDetails queue={queue} name={name} task={task} />}
-        startsOpen={(task) => !!topic && task.topic === topic}
-        empty={<Empty icon="search" title="No task matches" />}
+        columns={[NAME, chart, ...figureColumns(owner), actions]}
+        details={(task) => <TaskDetails owner={owner} task={task} />}
+        startsOpen={(task) => !!chosen && task.topic === chosen}
+        empty={empty}
       />
     </Card>
   );

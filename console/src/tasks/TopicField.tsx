@@ -11,6 +11,6 @@ export interface TopicFilter {
 
 export const topicLabel = (tasks?: string[]): string => (tasks ? "Task" : "Topic");
 
-export const TopicField = ({ topic, tasks, placeholder = "Any" }: TopicFilter & { placeholder?: string }): VNode => (
-  <Field label={topicLabel(tasks)} name="topic" exact="name" initial={topic} suggestions={tasks} placeholder={placeholder} />
+export const TopicField = ({ topic, tasks }: TopicFilter): VNode => (
+  <Field label={topicLabel(tasks)} name="topic" exact="name" initial={topic} suggestions={tasks} placeholder="Any" />
 );

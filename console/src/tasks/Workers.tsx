@@ -29,7 +29,7 @@ const details = ({ main, ownSlots }: Process): VNode => (
   <>
     {main && (
       <div class="detail">
-        <Chips items={main.tasks ?? []} empty={main.tasks ? "No task uses its shared slots." : "It takes every topic."} />
+        <Chips items={main.tasks ?? []} empty={main.tasks ? "No task uses its shared slots." : "It takes every job."} />
       </div>
     )}
     {ownSlots.map((worker) => (
@@ -47,7 +47,7 @@ export const Workers = ({ rows }: { rows: Process[] }): VNode => (
       rowKey={({ name }) => name}
       columns={COLUMNS}
       details={details}
-      empty={<Empty title="No worker is attached" />}
+      empty={<Empty title="No worker is connected" />}
     />
   </Card>
 );

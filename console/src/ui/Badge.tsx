@@ -2,7 +2,7 @@ export type Tone = "good" | "warn" | "bad" | "neutral";
 
 const STATES: [Tone, string[]][] = [
   ["good", ["active", "online", "enabled", "healthy", "delivered", "redriven", "succeeded"]],
-  ["warn", ["retrying", "paused", "held", "deferred", "busy", "disabled", "expired", "dropped"]],
+  ["warn", ["retrying", "paused", "held", "deferred", "busy", "cut_off", "disabled", "expired", "dropped"]],
   ["bad", ["failing", "failed", "rejected", "blocked", "broken", "offline", "dead", "dead_lettered", "damaged"]],
 ];
 const LABELS: Record<string, string> = {

@@ -11,6 +11,8 @@ interface Props {
   title: string;
   /** The label of the submit button. */
   action: string;
+  /** The label of the button that closes it. */
+  dismiss?: string;
   danger?: boolean;
   /** It cannot be submitted yet. */
   disabled?: boolean;
@@ -27,6 +29,7 @@ interface Props {
 export function FormDialog({
   title,
   action,
+  dismiss = "Cancel",
   danger,
   disabled,
   confirmName,
@@ -95,7 +98,7 @@ export function FormDialog({
           <ErrorNotice error={error} />
           <div class="actions">
             <button type="button" onClick={closeDialog}>
-              {busy ? "Close" : "Cancel"}
+              {busy ? "Close" : dismiss}
             </button>
             <button
               class={danger && !needsPreview ? "primary danger" : "primary"}

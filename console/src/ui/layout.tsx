@@ -39,10 +39,19 @@ export const Card = ({ title, actions, children }: RenderableProps<{ title: stri
   </section>
 );
 
-export const Stat = ({ label, value, note }: { label: string; value: string; note?: string }) => (
+/** With `path`, the value is a link. */
+export const Stat = ({ label, value, note, path }: { label: string; value: string; note?: string; path?: string }) => (
   <div class="stat" role="group" aria-label={label}>
     <span>{label}</span>
-    <strong>{value}</strong>
+    <strong>
+      {path ? (
+        <a href={`#${path}`} aria-label={`${label}: ${value}`}>
+          {value}
+        </a>
+      ) : (
+        value
+      )}
+    </strong>
     <small>{note}</small>
   </div>
 );
@@ -80,11 +89,21 @@ export interface Tab {
 }
 
 /** Shows the first tab unless `current` names another. */
-export function Tabs({ base, current, tabs }: { base: string; current?: string; tabs: Tab[] }) {
+export function Tabs({
+  base,
+  current,
+  tabs,
+  label = "Sections",
+}: {
+  base: string;
+  current?: string;
+  tabs: Tab[];
+  label?: string;
+}) {
   const active = tabs.find(({ id }) => id === current) ?? tabs[0];
   return (
     <>
-      <nav class="tabs" aria-label="Sections">
+      <nav class="tabs" aria-label={label}>
         {tabs.map((tab) => (
           <a key={tab.id} href={`#${base}/${tab.id}`} aria-current={tab === active && "page"}>
             {tab.label} {!!tab.count && <span class="count">{count(tab.count)}</span>}

@@ -37,6 +37,12 @@ export const Empty = ({ icon = "tray", title, children }: RenderableProps<{ icon
   </div>
 );
 
+export const Loading = () => (
+  <div class="empty" role="progressbar" aria-label="Loading">
+    <span class="spinner" />
+  </div>
+);
+
 /** Renders a resource, or why it is missing. Old data stays on screen through a temporary failure. */
 export function Loaded<T>({ from: { data, error }, children }: { from: Resource<T>; children: (data: T) => ComponentChildren }) {
   if (hasStatus(error, 404))
@@ -60,16 +66,11 @@ export function Loaded<T>({ from: { data, error }, children }: { from: Resource<
         {children(data)}
       </>
     );
-  if (!error)
-    return (
-      <div class="empty" role="progressbar" aria-label="Loading">
-        <span class="spinner" />
-      </div>
-    );
+  if (!error) return <Loading />;
   return (
     <Empty icon="alert" title="Could not load">
       <p>{error.message}</p>
-      <button onClick={refresh}>Retry</button>
+      <button onClick={refresh}>Reload</button>
     </Empty>
   );
 }

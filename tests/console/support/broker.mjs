@@ -24,7 +24,8 @@ export class Broker {
     const args = ["standalone", "--data", join(this.#directory, "data"), "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
     if (principals) {
       this.tokens.admin = this.#auth("init", "--host", "127.0.0.1");
-      for (const [name, grant] of Object.entries(principals)) this.tokens[name] = this.#auth("add", name, "--grant", grant);
+      for (const [name, grants] of Object.entries(principals))
+        this.tokens[name] = this.#auth("add", name, ...[grants].flat().flatMap((grant) => ["--grant", grant]));
       args.push("--security", this.#security);
     }
     this.#process = spawn(process.env.HQUEUE_BIN, args);

@@ -26,6 +26,7 @@ def succeed(customer: str) -> None:
 def wait_for_fix() -> None:
     sys.stdin.readline()
     fixed.set()
+    print("done", flush=True)
 
 
 for number in range(19):

@@ -14,6 +14,7 @@ export class Ui {
   button = (name, scope = this.#page) => scope.getByRole("button", { name, exact: true });
   click = (name, scope) => this.button(name, scope).click();
   follow = (name) => this.#page.getByRole("main").getByRole("link", { name }).click();
+  select = (name) => this.#page.getByRole("checkbox", { name }).check();
   row = (hasText) => this.#page.getByRole("row").filter({ hasText });
   task = (hasText) => this.#page.locator("tr.expandable").filter({ hasText });
   sees = (text, scope = this.#page) => scope.getByText(text).first().waitFor();
@@ -22,6 +23,18 @@ export class Ui {
   seesStat = (label, value) => this.#seesAll(`.stat[aria-label="${label}"] strong`, [value]);
   seesMessages = (values) => this.#seesAll("td.fill", values);
   seesNames = (names) => this.#seesAll("td .name", names);
+  seesJobStates = (states) => this.#seesAll("td .badge", states);
+  seesTabs = (names) =>
+    eventually(async () => {
+      const tabs = await this.#page
+        .getByRole("navigation", { name: "Sections", exact: true })
+        .getByRole("link")
+        .allTextContents();
+      assert.deepEqual(
+        tabs.map((tab) => tab.replace(/[\d ]+$/, "")),
+        names,
+      );
+    });
   seesValue = (value) => this.#seesAll("pre", [value]);
 
   async fill(fields, scope = this.dialog) {

@@ -5,7 +5,7 @@ import { promisify } from "node:util";
 
 const pathOf = (script) => fileURLToPath(new URL(script, import.meta.url));
 
-/** Runs a worker until the test ends. Each script says what `proceed`, a line on its standard input, does. */
+/** Runs a worker until the test ends. Each script says what `proceed`, a line on its standard input, does, and answers it. */
 export async function startWorker(t, broker, script = "worker.py") {
   const worker = spawn(process.env.HQUEUE_PYTHON, [pathOf(script)], { env: broker.environment });
   let errors = "";
@@ -13,7 +13,11 @@ export async function startWorker(t, broker, script = "worker.py") {
   worker.on("close", (code) => code && t.diagnostic(`the worker failed: ${errors}`));
   t.after(() => worker.kill("SIGKILL"));
   await once(worker, "spawn");
-  return { proceed: () => worker.stdin.write("\n") };
+  const proceed = () => {
+    worker.stdin.write("\n");
+    return once(worker.stdout, "data");
+  };
+  return { proceed };
 }
 
 /** Returns the JSON that the script prints. */

@@ -24,4 +24,5 @@ def work(message: hqueue_sdk.Message) -> None:
 with hqueue_sdk.connect() as client, client.queue("q").subscribe("s", work):
     sys.stdin.readline()
     finish.set()
+    print("done", flush=True)
     sys.stdin.read()

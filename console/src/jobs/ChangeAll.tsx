@@ -1,0 +1,105 @@
+// Retry and Cancel for all jobs of a task or a key, after a count.
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { send, toError } from "../api/client";
+import type { Owner } from "../api/parts";
+import { useLoader } from "../api/resource";
+import type { ChangedJobs } from "../api/types";
+import { plural } from "../lib/format";
+import { queryString, subscriberPath } from "../lib/paths";
+import { SetAsideNotice } from "../subscriber/Redrive";
+import { describeSelector, type Selector } from "../subscriber/selector";
+import { FormDialog } from "../ui/FormDialog";
+import { GrantButton } from "../ui/GrantButton";
+import { openDialog } from "../ui/overlays";
+import { ErrorNotice, Notice } from "../ui/states";
+import { VERB_LABELS, type Verb } from "./states";
+
+interface Props {
+  owner: Owner;
+  verb: Verb;
+  /** The broker needs a task or a key, so all dead jobs take a selector for each task. */
+  selectors: Selector[];
+  isPaused?: boolean;
+}
+
+interface Total {
+  jobs: number;
+  isExact: boolean;
+  setAside: number;
+}
+
+const EFFECTS: Record<Verb, string> = {
+  retry: "Dead jobs get new attempts, and retrying jobs run without waiting. Scheduled jobs keep their times.",
+  cancel:
+    "Scheduled, queued and retrying jobs are skipped, and cannot be retried. Running jobs may finish. Schedules stay, and so do jobs that are enqueued later.",
+};
+
+/** Yields the total after each request. */
+async function* run({ owner, verb, selectors }: Props, isDryRun: boolean): AsyncGenerator<Total> {
+  const path = `${subscriberPath(owner.queue, owner.name)}/${verb}-jobs`;
+  let total = { jobs: 0, isExact: true, setAside: 0 };
+  for (const selector of selectors) {
+    let cursor: ChangedJobs["cursor"];
+    do {
+      const step: ChangedJobs = await send("POST", path + queryString({ dry_run: String(isDryRun), cursor }), selector);
+      total = {
+        jobs: total.jobs + step.jobs,
+        isExact: total.isExact && step.exact,
+        setAside: total.setAside + (step.set_aside ?? 0),
+      };
+      cursor = step.cursor;
+      yield total;
+    } while (cursor);
+  }
+}
+
+async function countJobs(props: Props, signal: AbortSignal): Promise<Total | undefined> {
+  let total;
+  for await (total of run(props, true)) if (signal.aborted) break;
+  return total;
+}
+
+function ChangeAll(props: Props): VNode {
+  const { verb, selectors, isPaused } = props;
+  const { data: found, error } = useLoader("count", (signal) => countJobs(props, signal), null);
+  const [progress, setProgress] = useState<number>();
+  const [only] = selectors;
+  const scope = only && selectors.length === 1 ? describeSelector(only) : `of ${plural(selectors.length, "task")}`;
+  const describe = ({ jobs, isExact }: Total): string => `${isExact ? "" : "at least "}${plural(jobs, "job")} ${scope}`;
+  const done = verb === "retry" ? "Retried" : "Cancelled";
+  // It goes on when the dialog is closed, and then reports in a toast.
+  const submit = async (): Promise<string> => {
+    let total: Total = { jobs: 0, isExact: true, setAside: 0 };
+    try {
+      for await (total of run(props, false)) setProgress(total.jobs);
+    } catch (failure) {
+      throw new Error(`${done} ${describe(total)}, and then stopped: ${toError(failure).message}`, { cause: failure });
+    }
+    return `${done} ${describe(total)}.`;
+  };
+  const label = VERB_LABELS[verb];
+  return (
+    <FormDialog
+      title={`${label} ${found ? describe(found) : `the jobs ${scope}`}?`}
+      action={`${label} jobs`}
+      dismiss="Close"
+      danger={verb === "cancel"}
+      disabled={!found || (!found.jobs && found.isExact)}
+      submit={submit}
+    >
+      <p>{EFFECTS[verb]}</p>
+      {!found && !error && <p class="muted">Counting the jobs…</p>}
+      <ErrorNotice error={error} />
+      <SetAsideNotice jobs={found?.setAside} />
+      {verb === "retry" && isPaused && <Notice tone="warn">The jobs of a paused task run when you unpause it.</Notice>}
+      {progress !== undefined && <progress value={progress} max={found?.jobs} aria-label={done} />}
+    </FormDialog>
+  );
+}
+
+export const ChangeAllButton = (props: Props): VNode => (
+  <GrantButton needs={{ action: "admin", queue: props.owner.queue }} onClick={() => openDialog(<ChangeAll {...props} />)}>
+    {VERB_LABELS[props.verb]} all
+  </GrantButton>
+);
