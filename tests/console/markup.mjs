@@ -62,7 +62,8 @@ consoleTest("markup in a task, key, argument, error or schedule is shown as text
   await isText(ui.dialog);
   await ui.submit("Close");
   await ui.follow(/^Schedules/);
-  await ui.follow(MARKUP);
+  await isText(ui.row("every 1h"));
+  await ui.row("every 1h").getByRole("link").click();
   await ui.follow(/^queued$/);
   await isText(ui.row(queued));
   assert.equal(await page.getByLabel("Task", { exact: true }).inputValue(), MARKUP);

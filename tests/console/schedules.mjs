@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { consoleTest } from "./support/browser.mjs";
-import { startMailer } from "./support/mailer.mjs";
+import { reaches, startMailer } from "./support/mailer.mjs";
 import { eventually } from "./support/wait.mjs";
 
 const NAME = "<b>poll</b> &key=a+b #%2F";
@@ -40,7 +40,13 @@ consoleTest("schedules are listed, counted, and cancelled after their handle has
 
 consoleTest("the state of a schedule's last run is two clicks from the overview", async ({ t, broker, page, ui }) => {
   const worker = await startMailer(t, broker);
-  await broker.publish("jobs", ['{"customer": "acme"}'], { topic: "invoice", name: "monthly", every: "1s" });
+  const declare = (every) => broker.publish("jobs", ['{"customer": "acme"}'], { topic: "invoice", name: "monthly", every });
+  const lastRun = async () => (await broker.get("/queues/jobs/delayed?name=monthly")).delayed[0].last_job_id;
+  await declare("1s");
+  await eventually(async () => assert.ok(await lastRun()));
+  await declare("30d");
+  const job = await lastRun();
+  await reaches(broker, job, "dead");
   await broker.publish("jobs", ["{}"], { topic: "export", name: "export", key: "export", every: "365d" });
   await ui.open("/");
   await page.getByRole("link", { name: "jobs", exact: true }).click();
@@ -52,10 +58,11 @@ consoleTest("the state of a schedule's last run is two clicks from the overview"
   await ui.seesNames(["invoice"]);
 
   await worker.proceed();
-  await ui
-    .row("monthly")
-    .getByRole("link", { name: /^succeeded/ })
-    .click();
-  await ui.seesTitle(/^Job /);
+  await ui.row("monthly").getByRole("link", { name: /^dead/ }).click();
+  await ui.seesTitle(job);
+  await eventually(async () => assert.equal((await broker.get(`/queues/jobs/jobs/${job}`)).reason, undefined));
+  await ui.click("Retry");
   await ui.seesState("succeeded");
+  await page.goBack();
+  await ui.sees("succeeded", ui.row("monthly"));
 });

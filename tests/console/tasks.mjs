@@ -34,7 +34,7 @@ consoleTest("one failing task of 20 is named, traced, paused and retried", async
   // Its dead jobs belong to the same incident.
   const incident = page.locator(".incident");
   await ui.sees(/^\+\d$/, incident);
-  assert.equal(await incident.getByRole("link").count(), 1);
+  await eventually(async () => assert.equal(await incident.getByRole("link").count(), 1));
   assert.ok((await incident.boundingBox()).height < 50);
   await ui.click("More about this problem");
   await incident.getByRole("link", { name: /^dead letters/ }).waitFor();
