@@ -49,6 +49,7 @@ consoleTest("a task's backlog is cancelled after a count, three clicks from the 
 
   await ui.click("Cancel all", ui.task("newsletter"));
   await ui.sees("Cancel 2,003 jobs of newsletter?", ui.dialog);
+  await ui.sees("2,000 queued, running or retrying, and 3 scheduled for later", ui.dialog);
   await ui.submit("Close");
   assert.equal((await broker.get(SUBSCRIBER)).lag_messages, 2002);
 

@@ -177,7 +177,7 @@ consoleTest(
 
     await ui.open(SUBSCRIBER);
     await ui.signIn(broker.tokens.viewer);
-    await refuses("Pause queue", page, "admin:jobs");
+    await refuses("Pause all tasks", page, "admin:jobs");
     for (const label of ["Pause", "Retry all", "Cancel all"]) await refuses(label, ui.task("refund"), "admin:jobs");
     await ui.follow(/^Schedules/);
     await refuses("Cancel", ui.row("welcome"), "produce:jobs");
@@ -240,4 +240,37 @@ consoleTest("jobs are listed before the first worker has started", async ({ brok
   await seesIds(page, job_ids);
   await ui.follow(job_ids[0]);
   await ui.sees("no worker has ever started", page.getByRole("region", { name: "Summary" }));
+});
+
+consoleTest("a long error shows its cause in a row of a few lines", async ({ t, broker, page, ui }) => {
+  await startMailer(t, broker);
+  await broker.publish("jobs", [JSON.stringify({ customer: `${"column: value,\n".repeat(200)}the cause` })], {
+    topic: "invoice",
+  });
+  for (const tab of ["tasks", "jobs?state=dead"]) {
+    await ui.open(`${SUBSCRIBER}/${tab}`);
+    await eventually(async () => {
+      const error = page.locator(".job-error");
+      assert.match(await error.textContent(), /^ValueError: no card.*….*the cause$/);
+      assert.ok(await error.evaluate((text) => text.scrollHeight <= text.clientHeight && text.clientHeight < 150));
+    });
+  }
+});
+
+consoleTest("Celery's queue opens on its waiting jobs, and offers no change to scheduled ones", async ({ broker, page, ui }) => {
+  await broker.createQueue("jobs");
+  await broker.subscribe("jobs", "celery", { options: { ordering: "key" } });
+  const { job_ids } = await enqueue(broker, "app.add", 2);
+  const scheduled = await enqueue(broker, "app.add", 1, { delay: "1h" });
+  await ui.open("/queues/jobs");
+  await ui.seesTitle("jobs / celery");
+  await ui.follow(/^Jobs$/);
+  await seesIds(page, job_ids);
+  await ui.open("/queues/jobs/subscribers/celery/jobs?state=scheduled&task=app.add");
+  await seesIds(page, scheduled.job_ids);
+  assert.equal(await page.getByRole("button", { name: /^(Cancel|Retry)/ }).count(), 0);
+  await chooseState(page, "queued");
+  await ui.click("Cancel all");
+  await ui.sees("Cancel 2 jobs of app.add?", ui.dialog);
+  await ui.sees("Scheduled jobs stay.", ui.dialog);
 });

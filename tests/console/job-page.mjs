@@ -28,7 +28,7 @@ consoleTest("a job has one page in every state", async ({ t, broker, page, ui })
     await region(page, "Arguments").locator("pre").waitFor();
     assert.deepEqual(await page.locator(".page-header button").allTextContents(), actions);
   }
-  await ui.open("/queues/jobs/jobs/0-1000000000000-0");
+  await ui.open("/queues/jobs/jobs/0-123-0");
   await ui.seesState("unknown");
   await ui.open("/queues/jobs/jobs/nonsense");
   await ui.sees(/job id/, page.getByRole("alert"));
@@ -77,16 +77,22 @@ consoleTest(
   },
 );
 
-consoleTest("a dead job is deleted under Advanced, and then cannot be retried", async ({ t, broker, page, ui }) => {
-  await startMailer(t, broker);
-  const { dead } = await enqueueInEachState(broker);
-  await ui.open(`${SUBSCRIBER}/jobs?state=dead`);
-  await ui.follow("Delete dead jobs");
-  await ui.button("Drop all").waitFor();
-  assert.equal(await page.getByRole("button", { name: /Redrive/ }).count(), 0);
-  await ui.click("Drop all");
-  await ui.submit("Drop", { "Type tasks to confirm": "tasks" });
-  await ui.open(`/queues/jobs/jobs/${dead}`);
-  await ui.sees("deleted", region(page, "Summary"));
-  assert.equal(await ui.button("Retry").count(), 0);
-});
+consoleTest(
+  "the dead jobs of a filter are dropped under Advanced, and then cannot be retried",
+  async ({ t, broker, page, ui }) => {
+    await startMailer(t, broker);
+    const { dead } = await enqueueInEachState(broker);
+    await enqueue(broker, "reject", 1);
+    await ui.open(`${SUBSCRIBER}/jobs?state=dead&key=for-dead`);
+    await ui.seesStat("Dead", "2");
+    await ui.follow("Drop dead jobs");
+    await ui.button("Drop matching").waitFor();
+    assert.equal(await page.getByRole("button", { name: /Redrive/ }).count(), 0);
+    await ui.click("Drop matching");
+    await ui.submit("Drop", { "Type tasks to confirm": "tasks" });
+    await ui.seesStat("Dead", "1");
+    await ui.open(`/queues/jobs/jobs/${dead}`);
+    await ui.sees("dropped", region(page, "Summary"));
+    assert.equal(await ui.button("Retry").count(), 0);
+  },
+);

@@ -6,6 +6,8 @@ import type { Page } from "./parts";
 
 export const PAGE_SIZE = 50;
 const MAX_EMPTY_PAGES = 10;
+/** The broker has searched for up to a second for an empty page. This keeps a list that finds nothing from occupying it. */
+const WAIT_PER_EMPTY_PAGE_MS = 20_000;
 
 export interface Paging {
   previous?: () => void;
@@ -26,11 +28,14 @@ export function usePagesOf<P extends Page>(
   const cursors = visited.listing === listing ? visited.cursors : [];
   const load = async (signal: AbortSignal) => {
     let page = await read(cursors.at(-1));
-    for (let i = 1; i < MAX_EMPTY_PAGES && nextCursor(page) && !rows(page).length && !signal.aborted; i++)
+    let requests = 1;
+    for (; requests < MAX_EMPTY_PAGES && nextCursor(page) && !rows(page).length && !signal.aborted; requests++)
       page = await read(nextCursor(page) ?? undefined);
-    return page;
+    return { ...page, requests };
   };
-  const page = useLoader(`${listing} ${cursors.at(-1)}`, load, intervalMs);
+  const page = useLoader(`${listing} ${cursors.at(-1)}`, load, intervalMs, {
+    leastWaitMs: ({ requests }) => (requests - 1) * WAIT_PER_EMPTY_PAGE_MS,
+  });
   const cursor = page.data && nextCursor(page.data);
   return {
     ...page,

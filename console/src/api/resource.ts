@@ -10,18 +10,25 @@ export interface Resource<T> {
   error?: Error;
 }
 
+interface Timing<T> {
+  /** A new key is loaded after this time. */
+  delayMs?: number;
+  /** Lengthens the interval after a result that was costly. */
+  leastWaitMs?: (data: T) => number;
+}
+
 /** Reloads everything on the page. */
 export const refresh = () => void dispatchEvent(new Event(REFRESH));
 
 /**
  * Loads a value when `key` changes, on `refresh()`, and every `intervalMs` unless that is null.
- * `key` must cover everything that `load` depends on; a null key loads nothing. A new key is loaded after `delayMs`.
+ * `key` must cover everything that `load` depends on; a null key loads nothing.
  */
 export function useLoader<T>(
   key: string | null,
   load: (signal: AbortSignal) => Promise<T>,
   intervalMs: number | null,
-  delayMs = 0,
+  { delayMs = 0, leastWaitMs }: Timing<T> = {},
 ): Resource<T> {
   const [state, setState] = useState<Resource<T> & { key?: string }>({});
   useEffect(() => {
@@ -44,7 +51,8 @@ export function useLoader<T>(
       setState((old) => ({ key, data: old.key === key ? old.data : undefined, ...result }));
       // A slow broker is polled less often, and a hidden tab does not poll.
       const backoff = Math.min(4 * (performance.now() - started), 15_000);
-      if (intervalMs !== null) timer = setTimeout(poll, Math.max(intervalMs, backoff));
+      const least = "data" in result && leastWaitMs ? leastWaitMs(result.data) : 0;
+      if (intervalMs !== null) timer = setTimeout(poll, Math.max(intervalMs, backoff, least));
     };
     const poll = () => {
       if (intervalMs !== null && !document.hidden) void run();
@@ -63,4 +71,4 @@ export function useLoader<T>(
 }
 
 export const useResource = <T>(path: string | null, intervalMs: number | null = POLL_MS, delayMs = 0) =>
-  useLoader(path, () => get<T>(path ?? ""), intervalMs, delayMs);
+  useLoader(path, () => get<T>(path ?? ""), intervalMs, { delayMs });

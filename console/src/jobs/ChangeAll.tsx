@@ -4,16 +4,16 @@ import { useState } from "preact/hooks";
 import { send, toError } from "../api/client";
 import type { Owner } from "../api/parts";
 import { useLoader } from "../api/resource";
-import type { ChangedJobs } from "../api/types";
-import { plural } from "../lib/format";
-import { queryString, subscriberPath } from "../lib/paths";
+import type { CancelledJobs, ChangedJobs } from "../api/types";
+import { count, plural } from "../lib/format";
+import { queryString, queuePath, subscriberPath } from "../lib/paths";
 import { SetAsideNotice } from "../subscriber/Redrive";
 import { describeSelector, type Selector } from "../subscriber/selector";
 import { FormDialog } from "../ui/FormDialog";
 import { GrantButton } from "../ui/GrantButton";
 import { openDialog } from "../ui/overlays";
 import { ErrorNotice, Notice } from "../ui/states";
-import { VERB_LABELS, type Verb } from "./states";
+import { changesScheduled, SCHEDULED_IS_SHARED, VERB_LABELS, type Verb } from "./states";
 
 interface Props {
   owner: Owner;
@@ -32,7 +32,7 @@ interface Total {
 const EFFECTS: Record<Verb, string> = {
   retry: "Dead jobs get new attempts, and retrying jobs run without waiting. Scheduled jobs keep their times.",
   cancel:
-    "Scheduled, queued and retrying jobs are skipped, and cannot be retried. Running jobs may finish. Schedules stay, and so do jobs that are enqueued later.",
+    "They are skipped, and cannot be retried. Running jobs may finish. Schedules stay, and so do jobs that are enqueued later.",
 };
 
 /** Yields the total after each request. */
@@ -60,9 +60,42 @@ async function countJobs(props: Props, signal: AbortSignal): Promise<Total | und
   return total;
 }
 
+async function countScheduled({ owner, selectors }: Props, signal: AbortSignal): Promise<number> {
+  let jobs = 0;
+  for (const selector of selectors) {
+    let cursor: CancelledJobs["cursor"];
+    do {
+      const query = queryString({ dry_run: "true", cursor });
+      const step: CancelledJobs = await send("POST", `${queuePath(owner.queue)}/cancel-delayed${query}`, selector);
+      jobs += step.messages;
+      cursor = step.cursor;
+    } while (cursor && !signal.aborted);
+  }
+  return jobs;
+}
+
+/** A cancellation takes the jobs of every unfinished state, although a list or a figure shows only some. */
+function CancelledStates({ total, scheduled }: { total: Total; scheduled?: number }): VNode {
+  if (scheduled === undefined) return <p>These are the queued, running and retrying jobs. Scheduled jobs stay.</p>;
+  return (
+    <Notice tone={scheduled ? "warn" : "neutral"}>
+      This takes {count(Math.max(0, total.jobs - scheduled))} queued, running or retrying, and {count(scheduled)} scheduled for
+      later.
+      {scheduled > 0 && ` ${SCHEDULED_IS_SHARED}`}
+    </Notice>
+  );
+}
+
 function ChangeAll(props: Props): VNode {
-  const { verb, selectors, isPaused } = props;
-  const { data: found, error } = useLoader("count", (signal) => countJobs(props, signal), null);
+  const { owner, verb, selectors, isPaused } = props;
+  const takesScheduled = verb === "cancel" && changesScheduled(owner.name);
+  const preview = useLoader(
+    "count",
+    (signal) => Promise.all([countJobs(props, signal), takesScheduled ? countScheduled(props, signal) : undefined]),
+    null,
+  );
+  const [found, scheduled] = preview.data ?? [];
+  const { error } = preview;
   const [progress, setProgress] = useState<number>();
   const [only] = selectors;
   const scope = only && selectors.length === 1 ? describeSelector(only) : `of ${plural(selectors.length, "task")}`;
@@ -76,7 +109,7 @@ function ChangeAll(props: Props): VNode {
     } catch (failure) {
       throw new Error(`${done} ${describe(total)}, and then stopped: ${toError(failure).message}`, { cause: failure });
     }
-    return `${done} ${describe(total)}.`;
+    return `${done} ${describe(total)}.${verb === "cancel" ? " Any that are running may finish." : ""}`;
   };
   const label = VERB_LABELS[verb];
   return (
@@ -89,6 +122,7 @@ function ChangeAll(props: Props): VNode {
       submit={submit}
     >
       <p>{EFFECTS[verb]}</p>
+      {verb === "cancel" && found && <CancelledStates total={found} scheduled={scheduled} />}
       {!found && !error && <p class="muted">Counting the jobs…</p>}
       <ErrorNotice error={error} />
       <SetAsideNotice jobs={found?.setAside} />

@@ -11,7 +11,7 @@ import { FormDialog } from "../ui/FormDialog";
 import { GrantButton } from "../ui/GrantButton";
 import { openDialog, toast } from "../ui/overlays";
 import { Warnings } from "../ui/states";
-import { changeable, grantFor, VERB_LABELS, type Verb } from "./states";
+import { changeable, grantFor, SCHEDULED_IS_SHARED, VERB_LABELS, type Verb } from "./states";
 
 const DONE: Record<Verb, string> = { retry: "Retried", cancel: "Cancelled" };
 
@@ -26,7 +26,7 @@ function effectOf(verb: Verb, jobs: JobStatus[]): string {
   if (verb === "retry")
     return has("scheduled") ? "A scheduled job runs now, instead of when it is due." : "A worker runs each as soon as it can.";
   const interruption = has("running") ? " A running job is interrupted, but may have done part of its work." : "";
-  return `A cancelled job is skipped, and cannot be retried.${interruption}`;
+  return `A cancelled job is skipped, and cannot be retried.${interruption} ${has("scheduled") ? SCHEDULED_IS_SHARED : ""}`;
 }
 
 interface Change {

@@ -4,6 +4,7 @@ import { useGrants } from "../api/grants";
 import { usePagesOf } from "../api/pages";
 import type { Owner } from "../api/parts";
 import { POLL_MS, refresh } from "../api/resource";
+import type { SubscriberDetails } from "../api/types";
 import type { FormValues } from "../lib/form";
 import { queryString, subscriberPath } from "../lib/paths";
 import { navigate } from "../lib/router";
@@ -17,11 +18,10 @@ import { ChangeAllButton } from "./ChangeAll";
 import { ChangeButtons } from "./ChangeJobs";
 import { jobColumns } from "./jobColumns";
 import { listPath, readJobs, type JobFilter } from "./listing";
-import { LISTED_STATES, PENDING_STATES } from "./states";
+import { changesScheduled, LISTED_STATES, PENDING_STATES } from "./states";
 
 /** The broker reads the jobs of other tasks and keys too, to find those of a filter. */
 const FILTERED_POLL_MS = 10_000;
-const CANCELLABLE_STATES = ["scheduled", "queued", "running", "retrying"];
 
 interface Props {
   owner: Owner;
@@ -30,16 +30,17 @@ interface Props {
 }
 
 /** For a URL without a state: the most urgent ones that have jobs. */
-function firstStates({ task }: JobFilter, tasks: TaskRow[]): string[] {
-  const figures = tasks.flatMap((row) => ((!task || row.topic === task) && row.figures) || []);
-  if (figures.some(({ dead_letters }) => dead_letters)) return ["dead"];
-  if (figures.some(({ workload }) => workload?.ready || workload?.waiting)) return PENDING_STATES;
-  return figures.some(({ workload }) => workload?.running) ? ["running"] : ["succeeded"];
+function firstStates({ task }: JobFilter, tasks: TaskRow[], subscriber?: SubscriberDetails): string[] {
+  if (!subscriber) return ["queued"];
+  const { dead_letters, workload } = tasks.find(({ topic }) => task && topic === task)?.figures ?? subscriber;
+  if (dead_letters) return ["dead"];
+  if (workload?.ready || workload?.waiting) return PENDING_STATES;
+  return workload?.running ? ["running"] : ["succeeded"];
 }
 
-export function JobList({ owner, filter: given, tasks }: Props): VNode {
+export function JobList({ owner, filter: given, tasks, subscriber }: Props & { subscriber?: SubscriberDetails }): VNode {
   // It is chosen once, so that the list stays while it is read.
-  const [fallback] = useState(() => firstStates(given, tasks));
+  const [fallback] = useState(() => firstStates(given, tasks, subscriber));
   const filter = given.states.length ? given : { ...given, states: fallback };
   const path = listPath(owner, filter);
   const search = (values: FormValues): void => {
@@ -129,8 +130,10 @@ function AllButtons({ owner, filter: { states, task, key }, tasks }: Props): VNo
   const chosen = tasks.filter(({ topic, figures }) => topic && (isFiltered ? topic === task : figures?.dead_letters));
   const selectors = isFiltered ? [{ topic: task, key }] : chosen.map(({ topic }) => ({ topic }));
   const mayRetry = isFiltered ? isDead || states.includes("retrying") : isDead && selectors.length > 0;
-  const mayCancel = states.some((state) => CANCELLABLE_STATES.includes(state));
-  const letters = `#${subscriberPath(owner.queue, owner.name)}/letters${queryString({ topic: task })}`;
+  const mayCancel = states.some((state) =>
+    state === "scheduled" ? changesScheduled(owner.name) : state === "running" || PENDING_STATES.includes(state),
+  );
+  const letters = `#${subscriberPath(owner.queue, owner.name)}/letters${queryString({ task, key })}`;
   return (
     <>
       {mayRetry && (
@@ -142,7 +145,7 @@ function AllButtons({ owner, filter: { states, task, key }, tasks }: Props): VNo
       )}
       {isDead && (
         <a class="actions" href={letters}>
-          Delete dead jobs
+          Drop dead jobs
         </a>
       )}
     </>

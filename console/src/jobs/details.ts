@@ -4,7 +4,6 @@ import type { Content, Owner } from "../api/parts";
 import type { DeadLetter, DeadLetterPage, DelayedMessages, DeliveryStatus, Explanation, JobStatus, Message } from "../api/types";
 import { timeOfId } from "../lib/format";
 import { jobPath, messagePath, queuePath, subscriberPath } from "../lib/paths";
-import { parseReference } from "../messages/reference";
 import { delayedPath } from "../queue/delayedPuts";
 
 /** The largest page that the broker returns. */
@@ -18,9 +17,8 @@ export interface JobDetails {
 }
 
 function explanationPath(queue: string, id: string): string {
-  const reference = parseReference(id);
-  if (reference && "id" in reference)
-    return `${messagePath(queue, { partition: reference.partition ?? 0, id: reference.id })}/explain`;
+  const [, partition, time, sequence] = /^(\d+)-(\d+)-(\d+)$/.exec(id) ?? [];
+  if (partition) return `${messagePath(queue, { partition: Number(partition), id: `${time}:${sequence}` })}/explain`;
   return `${queuePath(queue)}/delayed/${encodeURIComponent(id)}/explain`;
 }
 

@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import type { Owner } from "../api/parts";
 import type { JobStatus, ListedJob } from "../api/types";
-import { count, NONE } from "../lib/format";
+import { bothEnds, count, ERROR_CHARS, NONE } from "../lib/format";
 import { jobPagePath } from "../lib/paths";
 import { Badge } from "../ui/Badge";
 import type { Column } from "../ui/Table";
@@ -24,7 +24,7 @@ const summary = (owner: Owner, job: ListedJob): VNode => (
     )}
     {job.error && (
       <p class="muted job-error" title={job.error}>
-        {job.error}
+        {bothEnds(job.error, ERROR_CHARS)}
       </p>
     )}
     <p class="narrow muted">{job.reason && describeReason(job.reason)}</p>

@@ -22,7 +22,7 @@ const REASONS: Record<string, string> = {
   backoff: "waits for its next attempt",
   deferred: "asked to run later",
   dead_letter_queue: "being stored",
-  letter_gone: "deleted",
+  letter_gone: "dropped",
   no_letter: "cannot be retried",
   expires: "too late to run",
   missed: "a newer run is due",
@@ -30,9 +30,12 @@ const REASONS: Record<string, string> = {
 
 export const describeReason = (reason: string): string => REASONS[reason] ?? reason.replaceAll("_", " ");
 
+/** A scheduled job belongs to all subscribers, and the broker changes it only for this one. */
+export const changesScheduled = (subscriber: string): boolean => subscriber === TASK_SUBSCRIBER;
+export const SCHEDULED_IS_SHARED = "If the queue has other subscribers, a cancelled scheduled job does not reach them either.";
+
 function applies(verb: Verb, { state, reason }: JobStatus, subscriber: string): boolean {
-  // A scheduled job belongs to all subscribers, and the broker changes it only for this one.
-  if (state === "scheduled") return subscriber === TASK_SUBSCRIBER;
+  if (state === "scheduled") return changesScheduled(subscriber);
   if (state === "dead") return verb === "cancel" ? reason === "blocked" : reason !== "letter_gone" && reason !== "no_letter";
   return state === "retrying" || (verb === "cancel" && (state === "queued" || state === "running"));
 }

@@ -31,3 +31,13 @@ export const localTime = (date: Date) =>
 
 /** A message id starts with the message's time in milliseconds. */
 export const timeOfId = (id: string) => parseInt(id, 10);
+
+/** About two lines of a table's widest column. */
+export const ERROR_CHARS = 160;
+
+/** Leaves out the middle of a long error, because its cause often comes last. */
+export function bothEnds(error: string, maxChars: number): string {
+  const chars = [...error.replace(/\s+/g, " ")];
+  if (chars.length <= maxChars) return error;
+  return `${chars.slice(0, maxChars / 2).join("")}…${chars.slice(-maxChars / 2).join("")}`;
+}

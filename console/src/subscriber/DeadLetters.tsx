@@ -3,7 +3,7 @@ import { useGrants } from "../api/grants";
 import { usePages } from "../api/pages";
 import type { DeadLetter, DeadLetterPage } from "../api/types";
 import type { FormValues } from "../lib/form";
-import { timeOfId } from "../lib/format";
+import { bothEnds, ERROR_CHARS, timeOfId } from "../lib/format";
 import { subscriberPath, type Query } from "../lib/paths";
 import { withLocalZone } from "../lib/units";
 import { refOf, topicOf } from "../messages/content";
@@ -32,7 +32,7 @@ const letterColumns = (tasks?: string[]): Column<DeadLetter>[] => [
     cell: (letter) => (
       <>
         {valueCell(letter)}
-        <p class="muted">{letter.last_error}</p>
+        <p class="muted">{bothEnds(letter.last_error, ERROR_CHARS)}</p>
       </>
     ),
     class: "fill",
@@ -54,19 +54,29 @@ function readFilter(values: FormValues): Query | undefined {
   return given.length ? Object.fromEntries(given) : undefined;
 }
 
-const LetterSearch = ({ topic, tasks, onChange }: TopicFilter & { onChange: (filter?: Query) => void }) => (
+/** The filter that the list starts with. */
+type Initial = TopicFilter & { jobKey?: string };
+
+const LetterSearch = ({ topic, tasks, jobKey, onChange }: Initial & { onChange: (filter?: Query) => void }) => (
   <SearchForm search={(values) => onChange(readFilter(values))}>
     <Field label="Error" name="error" exact="name" placeholder="Text in the error" />
     <TopicField topic={topic} tasks={tasks} />
-    <Field label="Key" name="key" exact="name" placeholder="Any" />
+    <Field label="Key" name="key" exact="name" initial={jobKey} placeholder="Any" />
     <Field label="From" name="from" placeholder="-10m or a time" />
     <Field label="To" name="to" placeholder="Now" />
   </SearchForm>
 );
 
-export function DeadLetters({ queue, name, total, topic, tasks }: TopicFilter & { queue: string; name: string; total: number }) {
+export function DeadLetters({
+  queue,
+  name,
+  total,
+  topic,
+  tasks,
+  jobKey,
+}: Initial & { queue: string; name: string; total: number }) {
   const path = subscriberPath(queue, name);
-  const [filter, setFilter] = useState<Query | undefined>(topic ? { topic } : undefined);
+  const [filter, setFilter] = useState<Query | undefined>(topic || jobKey ? { topic, key: jobKey } : undefined);
   const page = usePages<DeadLetterPage>(`${path}/dead-letters`, filter ?? {}, (listing) => listing.dead_letters, LETTERS_POLL_MS);
   const rows = page.data?.dead_letters ?? [];
   const [selected, checkboxes] = useSelection(rows, refOf, { all: "Select this page", row: ({ id }) => `Select ${id}` });
@@ -116,7 +126,7 @@ export function DeadLetters({ queue, name, total, topic, tasks }: TopicFilter & 
     );
   return (
     <Card title="Dead letters" actions={isAdmin && rows.length > 0 && actions}>
-      {(total > 0 || filter) && <LetterSearch topic={topic} tasks={tasks} onChange={setFilter} />}
+      {(total > 0 || filter) && <LetterSearch topic={topic} tasks={tasks} jobKey={jobKey} onChange={setFilter} />}
       <Warnings items={page.data?.warnings} />
       <Loaded from={page}>
         {() => <Table rows={rows} rowKey={refOf} columns={columns} details={details} paging={page} empty={empty} />}

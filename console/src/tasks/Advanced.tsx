@@ -1,7 +1,8 @@
 // The parts of a queue of tasks that show the log and the subscriber behind the jobs.
 import type { VNode } from "preact";
 import type { SubscriberDetails } from "../api/types";
-import { queuePath, subscriberPath } from "../lib/paths";
+import type { JobFilter } from "../jobs/listing";
+import { queryString, queuePath, subscriberPath } from "../lib/paths";
 import { Attempts } from "../subscriber/Attempts";
 import { DeadLetters } from "../subscriber/DeadLetters";
 import { Checkpoints, Delivery } from "../subscriber/Delivery";
@@ -29,10 +30,14 @@ interface Props {
   queue: string;
   subscriber: SubscriberDetails;
   tab?: string;
-  topic?: string;
+  filter: JobFilter;
 }
 
-export const Advanced = ({ queue, subscriber, ...view }: Omit<Props, "subscriber"> & Partial<Props>): VNode => (
+export const Advanced = ({
+  queue,
+  subscriber,
+  ...view
+}: Omit<Props, "subscriber"> & { subscriber?: SubscriberDetails }): VNode => (
   <>
     <Card title={`Queue ${queue}`}>
       <p class="detail links">
@@ -47,13 +52,13 @@ export const Advanced = ({ queue, subscriber, ...view }: Omit<Props, "subscriber
   </>
 );
 
-function Subscriber({ queue, subscriber, tab, topic }: Props): VNode {
+function Subscriber({ queue, subscriber, tab, filter: { task: topic, key } }: Props): VNode {
   const { name, dead_letters, checkpoints } = subscriber;
   const samples = useDeliveryHistory(subscriber);
   const list = { queue, name, topic, tasks: taskRows(subscriber).flatMap((task) => task.topic ?? []) };
   const letters = (
     <Restricted action="consume" queue={queue}>
-      <DeadLetters key={topic} {...list} total={dead_letters} />
+      <DeadLetters key={queryString({ topic, key })} {...list} jobKey={key} total={dead_letters} />
     </Restricted>
   );
   const tabs: Tab[] = [

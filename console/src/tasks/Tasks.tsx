@@ -4,7 +4,7 @@ import { useTaskHistory } from "../api/figures";
 import type { Owner, Task } from "../api/parts";
 import { listPath } from "../jobs/listing";
 import { PENDING_STATES } from "../jobs/states";
-import { age, count, NONE } from "../lib/format";
+import { age, bothEnds, count, ERROR_CHARS, NONE } from "../lib/format";
 import { queryString, subscriberPath } from "../lib/paths";
 import { useCluster } from "../overview/cluster";
 import { ProblemBadge } from "../problems/Problems";
@@ -28,9 +28,9 @@ const NAME: Column<TaskRow> = {
         {isPaused && <Badge state="paused" />}
       </div>
       {figures?.last_error && (
-        <div class="muted line" title={figures.last_error}>
-          {figures.last_error}
-        </div>
+        <p class="muted job-error" title={figures.last_error}>
+          {bothEnds(figures.last_error, ERROR_CHARS / 2)}
+        </p>
       )}
     </>
   ),
@@ -134,6 +134,9 @@ export function Tasks({ owner, rows, chosen, exists }: Props): VNode {
         startsOpen={(task) => !!chosen && task.topic === chosen}
         empty={empty}
       />
+      {rows.length > 0 && (
+        <p class="footnote muted wide">Succeeded, skipped and failed attempts are counted since the brokers started.</p>
+      )}
     </Card>
   );
 }

@@ -4,7 +4,7 @@ import type { Owner } from "../api/parts";
 import { useResource } from "../api/resource";
 import type { QueueStatus, SubscriberDetails } from "../api/types";
 import { JobList } from "../jobs/JobList";
-import { listPath, readFilter, type JobFilter } from "../jobs/listing";
+import { listPath, readFilter } from "../jobs/listing";
 import { PENDING_STATES } from "../jobs/states";
 import { count, NONE, sum } from "../lib/format";
 import { queuePath, subscriberPath, TASK_SUBSCRIBER } from "../lib/paths";
@@ -48,7 +48,7 @@ export function TasksPage({ owner, subscriber, tab, params }: Props): VNode {
     {
       id: "jobs",
       label: "Jobs",
-      content: <JobList owner={owner} filter={subscriber ? filter : queuedFirst(filter)} tasks={tasks} />,
+      content: <JobList owner={owner} filter={filter} tasks={tasks} subscriber={subscriber} />,
     },
     {
       id: "schedules",
@@ -60,7 +60,7 @@ export function TasksPage({ owner, subscriber, tab, params }: Props): VNode {
     {
       id: "advanced",
       label: "Advanced",
-      content: <Advanced queue={queue} subscriber={subscriber} tab={tab} topic={filter.task} />,
+      content: <Advanced queue={queue} subscriber={subscriber} tab={tab} filter={filter} />,
     },
   ];
   const ofQueue = status?.problems?.filter((problem) => !problem.subscriber) ?? [];
@@ -77,13 +77,11 @@ export function TasksPage({ owner, subscriber, tab, params }: Props): VNode {
         {subscriber && <PauseButton owner={owner} isPaused={subscriber.state === "paused"} />}
       </PageHeader>
       <Problems problems={problems} brief />
-      <Totals owner={owner} subscriber={subscriber} scheduled={status && (status.delayed_messages ?? 0)} />
+      <Totals owner={owner} subscriber={subscriber} status={status} />
       <Tabs base={subscriberPath(queue, name)} current={ADVANCED_TABS.includes(tab ?? "") ? "advanced" : tab} tabs={tabs} />
     </>
   );
 }
-
-const queuedFirst = (filter: JobFilter): JobFilter => (filter.states.length ? filter : { ...filter, states: ["queued"] });
 
 function PauseButton({ owner: { queue, name }, isPaused }: { owner: Owner; isPaused: boolean }): VNode {
   const path = `${subscriberPath(queue, name)}/${isPaused ? "unpause" : "pause"}`;
@@ -91,25 +89,26 @@ function PauseButton({ owner: { queue, name }, isPaused }: { owner: Owner; isPau
     <GrantButton
       class={isPaused ? "primary" : undefined}
       needs={{ action: "admin", queue }}
-      onClick={() => report(send("POST", path), `${isPaused ? "Unpaused" : "Paused"} the queue ${queue}.`)}
+      onClick={() => report(send("POST", path), `${isPaused ? "Unpaused" : "Paused"} the tasks of ${queue}.`)}
     >
-      {isPaused ? "Unpause queue" : "Pause queue"}
+      {isPaused ? "Unpause all tasks" : "Pause all tasks"}
     </GrantButton>
   );
 }
 
-function Totals({ owner, subscriber, scheduled }: Pick<Props, "owner" | "subscriber"> & { scheduled?: number }): VNode {
+function Totals({ owner, subscriber, status }: Pick<Props, "owner" | "subscriber"> & { status?: QueueStatus }): VNode {
   const stat = (label: string, states: string[], jobs?: number, note?: string): VNode => (
     <Stat label={label} value={jobs === undefined ? NONE : count(jobs)} note={note} path={listPath(owner, { states })} />
   );
   const tasks = subscriber?.tasks ?? [];
   // The broker leaves the workload out while there are no unfinished jobs.
   const running = subscriber && (subscriber.workload?.running ?? 0);
-  const pending = subscriber && Math.max(0, subscriber.lag_messages - (running ?? 0));
+  const unread = status?.problems?.find(({ kind }) => kind === "no_subscriber")?.backlog ?? undefined;
+  const pending = subscriber ? Math.max(0, subscriber.lag_messages - (running ?? 0)) : unread;
   const oldest = oldestText([{ lag_seconds: subscriber?.workload?.ready_seconds ?? 0 }]);
   return (
     <div class="stats">
-      {stat("Scheduled", ["scheduled"], scheduled)}
+      {stat("Scheduled", ["scheduled"], status && (status.delayed_messages ?? 0))}
       {stat("Queued or retrying", PENDING_STATES, pending, oldest)}
       {stat("Running", ["running"], running)}
       {stat(
