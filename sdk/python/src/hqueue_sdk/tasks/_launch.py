@@ -24,6 +24,7 @@ _PROGRAM = f"import os, sys; sys.path = os.environ.pop({_PATH_VARIABLE!r}).split
 
 def become_supervisor(flags: Mapping[str, Any], *, is_quiet: bool = False) -> NoReturn:
     directory = _first_directory()
+    _restore_hook(directory)
     plan = Plan(
         command=[sys.executable, *sys.orig_argv[1:]],
         processes=flags["processes"] or 1,
@@ -63,15 +64,44 @@ def _first_directory() -> str:
     script: str = getattr(main, "__file__", "")
     if not is_module and script.endswith(os.sep + sys.argv[0]):
         return script.removesuffix(sys.argv[0])
-    entries = os.environ["PYTHONPATH"].split(os.pathsep) if os.environ.get("PYTHONPATH") else []
-    for candidate in (os.getcwd(), *map(str, sys.path)):
-        resolved = dict.fromkeys(os.path.abspath(os.path.join(candidate, each)) for each in entries)
-        if os.path.isdir(candidate) and _precedes_library([candidate, *resolved] if is_module else [*resolved]):
-            return candidate
+    for entries in ([*_hook_directories(), *_python_path()], _python_path()):
+        for candidate in (os.getcwd(), *map(str, sys.path)):
+            resolved = _resolved(entries, candidate)
+            if os.path.isdir(candidate) and _precedes_library([candidate, *resolved] if is_module else resolved):
+                return candidate
     return os.getcwd()
 
 
+def _restore_hook(directory: str) -> None:
+    """A launcher such as `opentelemetry-instrument` puts a `sitecustomize` first on PYTHONPATH, and the children need it too.
+
+    That module may remove itself from the variable, so as to stay out of the application's subprocesses. It does so again in each child.
+    """
+    if removed := [each for each in _hook_directories() if each not in _resolved(_python_path(), directory)]:
+        os.environ["PYTHONPATH"] = os.pathsep.join([*removed, *_python_path()])
+
+
+def _hook_directories() -> list[str]:
+    """Returns the entry of the original PYTHONPATH from which `sitecustomize` was loaded, if there is one."""
+    file = getattr(sys.modules.get("sitecustomize"), "__file__", None)
+    return [os.path.dirname(file)] if file and os.path.dirname(file) in _before_library() else []
+
+
+def _python_path() -> list[str]:
+    return os.environ["PYTHONPATH"].split(os.pathsep) if os.environ.get("PYTHONPATH") else []
+
+
+def _resolved(entries: list[str], directory: str) -> list[str]:
+    """Returns what Python makes of these entries of PYTHONPATH when it starts in this directory."""
+    return list(dict.fromkeys(os.path.abspath(os.path.join(directory, each)) for each in entries))
+
+
 def _precedes_library(entries: list[str]) -> bool:
+    before = _before_library()
+    return before[len(before) - len(entries) :] == entries
+
+
+def _before_library() -> list[str]:
     """The standard library's entries in `sys.path` begin with an archive such as python312.zip."""
     end = next((place for place, each in enumerate(sys.path) if Path(each).match("python3*.zip")), 0)
-    return sys.path[end - len(entries) : end] == entries
+    return sys.path[:end]
