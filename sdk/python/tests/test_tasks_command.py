@@ -13,7 +13,7 @@ import uuid
 from pathlib import Path
 
 import pytest
-from helpers import TIMEOUT, run_python, wait, wait_until_consumed
+from helpers import TIMEOUT, rows, run_python, wait, wait_until_consumed
 
 from hqueue_sdk._signals import REPEAT_SECONDS
 
@@ -171,12 +171,78 @@ def test_queues_are_announced_and_share_the_concurrency(start, said, client, que
     errors_of(worker, 0)
 
 
+def test_a_replacement_keeps_a_newer_schedule_but_a_new_command_does_not(start, broker, queue, tmp_path: Path) -> None:
+    def stored() -> list[str]:
+        return [row["cron"] for row in rows(broker, "delayed", "list", "q")]
+
+    (tmp_path / "shop.py").write_text(SHOP + 'tasks.task(name="report", cron="0/15 3 * * mon")(lambda: None)')
+    worker = start("shop:tasks")
+    assert worker.stdout.readline().startswith("Running")
+    declared = stored()
+    queue.put("report", "{}", name="report", key="report", cron="0 5 * * *")
+    queue.put("crash", "")
+    warning = next(line for line in worker.stderr if "differs from the code" in line)
+    assert "'report'" in warning
+    assert "0 5 * * * UTC" in warning
+    assert stored() == ["0 5 * * *"]
+    assert start("shop:tasks").stdout.readline().startswith("Running")
+    assert stored() == declared
+
+
 def test_a_process_is_replaced_after_max_jobs(start, said, queue):
     for _ in range(5):
         queue.put("alone", "", key="k")
     start("shop:tasks", "--max-jobs", "2")
     pids = said("alone", 5)
     assert max(map(pids.count, pids)) == 2
+
+
+@pytest.fixture
+def prepared(start, said, queue, tmp_path: Path) -> tuple[subprocess.Popen[str], str, str]:
+    """A command, its child that is one job from the limit, and its spare, which waits."""
+    announce = """
+from hqueue_sdk.tasks._child import Child
+wait_as_spare = Child._wait_as_spare
+
+async def announce(child):
+    say("spare")
+    await wait_as_spare(child)
+    if child._worker.is_replacement:
+        say("keeps_schedules")
+
+Child._wait_as_spare = announce
+"""
+    (tmp_path / "shop.py").write_text(SHOP + announce)
+    worker = start("shop:tasks", "--max-jobs", "2")
+    assert worker.stdout.readline().startswith("Running")
+    queue.put("alone", "")
+    return worker, said("alone")[0], said("spare")[0]
+
+
+def test_a_spare_takes_over_at_the_limit(prepared, said, queue) -> None:
+    _, old, spare = prepared
+    for _ in range(2):
+        queue.put("alone", "", key="k")
+    assert said("alone", 3) == [old, old, spare]
+    assert said("keeps_schedules")[0] == spare
+    wait(lambda: not is_alive(old))
+
+
+@pytest.mark.parametrize(("kill", "number"), [(os.kill, signal.SIGTERM), (os.killpg, signal.SIGINT), (os.kill, signal.SIGKILL)])
+def test_a_spare_ends_with_the_command(prepared, kill, number: int) -> None:
+    worker, _, _ = prepared
+    kill(worker.pid, number)
+    assert not re.search("Traceback|killing|destroyed", errors_of(worker, -number if number == signal.SIGKILL else 0))
+
+
+@pytest.mark.parametrize("victim", ["child", "spare"])
+def test_a_crash_near_the_limit_leads_to_a_new_process(prepared, said, queue, victim: str) -> None:
+    _, old, spare = prepared
+    os.kill(int(old if victim == "child" else spare), signal.SIGKILL)
+    wait(lambda: not os.path.exists(f"/proc/{spare}"))
+    for _ in range(2):
+        queue.put("alone", "", key="k")
+    assert said("alone", 3)[2] not in (old, spare)
 
 
 def test_a_process_retires_by_itself_under_a_supervisor_of_0_1_4(start, queue):

@@ -9,7 +9,7 @@ from collections import deque
 import pytest
 
 from hqueue_sdk.tasks._channel import EXIT_SECONDS, Order, Report
-from hqueue_sdk.tasks._pool import LONGEST_PAUSE_SECONDS, LONGEST_START_SECONDS, Pool, Step
+from hqueue_sdk.tasks._pool import LONGEST_PAUSE_SECONDS, LONGEST_START_SECONDS, SPARE_SECONDS, Ending, Pool, Step
 
 SEEDS = range(150 * int(os.environ.get("HQUEUE_TEST_SCALE", "1")))
 TICK = 0.5
@@ -23,8 +23,11 @@ STORM = 600
 
 
 class Child:
-    def __init__(self, world):
+    def __init__(self, world, is_spare):
         self.world = world
+        self.is_spare = is_spare
+        self.is_loaded = False
+        self.jobs_left = None
         self.ready_at = world.now + world.random.uniform(0, LONGEST_START)
         self.is_ready = False
         self.is_due = False
@@ -62,12 +65,19 @@ class Child:
         world = self.world
         if self.has_failed:
             return world.random.choice([0, 1, 78, -11])
-        if world.now >= self.ready_at:
-            self.has_failed = world.is_broken or (world.port == "exclusive" and any(each.is_ready for each in world.children.values()))
-            if not self.has_failed:
-                self.is_ready = True
-                self.takes_jobs = True
-                self.reports += [Report.HOLDS_PORT, Report.READY] if world.port else [Report.READY]
+        if world.now >= self.ready_at and not self.is_loaded:
+            self.has_failed = world.is_broken or (world.port == "exclusive" and any(each.is_loaded for each in world.children.values()))
+            self.is_loaded = not self.has_failed
+            if self.is_loaded and self.is_spare:
+                self.reports.append(Report.LOADED)
+        if self.is_loaded and self.is_spare and self.orders:
+            if self.orders.popleft() is Order.STOP:
+                return 0
+            self.is_spare = False
+        if self.is_loaded and not self.is_spare:
+            self.is_ready = True
+            self.takes_jobs = True
+            self.reports += [Report.HOLDS_PORT, Report.READY] if world.port else [Report.READY]
         return None
 
     def has_free_slot(self):
@@ -78,6 +88,10 @@ class Child:
             self.is_due = True
             self.reports.append(Report.DUE)
             self.obey(Order.PAUSE)
+        jobs_left = self.world.max_jobs - self.finished
+        if not self.is_due and jobs_left not in (self.jobs_left, math.inf):
+            self.jobs_left = jobs_left
+            self.reports.append(jobs_left)
         if self.awaited and self.jobs.isdisjoint(self.awaited[0]):
             self.reports.append(self.awaited[1])
             self.awaited = None
@@ -136,16 +150,17 @@ class World:
             self.check()
 
     def carry_out(self, child_id, action):
-        if action is Step.START:
+        if action in (Step.START, Step.START_SPARE):
             assert not self.signals
-            self.children[child_id] = Child(self)
+            assert action is Step.START or self.port != "exclusive", "a spare cannot get its port"
+            self.children[child_id] = Child(self, is_spare=action is Step.START_SPARE)
         elif action is Step.KILL:
             assert self.signals and self.signals[-1] - self.signals[0] >= 1, "a healthy job is cut off"
             del self.children[child_id]
             self.pool.on_exit(child_id, -9, self.now)
         else:
-            assert action is not Order.STOP or self.signals, "a healthy job is cut off"
             if child := self.children.get(child_id):
+                assert action is not Order.STOP or self.signals or child.is_spare, "a healthy job is cut off"
                 self.check_order(child, action)
                 child.orders.append(action)
 
@@ -158,7 +173,9 @@ class World:
     def follow(self, child_id, child):
         status = child.tick()
         while child.reports and (status is not None or self.random.random() < 0.9):
-            self.pool.on_report(child_id, child.reports.popleft(), self.now)
+            report = child.reports.popleft()
+            receive = self.pool.on_report if isinstance(report, Report) else self.pool.on_jobs_left
+            receive(child_id, report, self.now)
         if status is not None:
             del self.children[child_id]
             self.pool.on_exit(child_id, status, self.now)
@@ -188,6 +205,7 @@ class World:
         if self.pool.exit_status is None:
             expected = 1 if self.port == "exclusive" else self.processes
             assert [each.is_due for each in self.children.values() if each.is_ready] == [False] * expected
+            assert not any(each.is_spare for each in self.children.values()), "a spare keeps its memory"
 
 
 def simulate(seed):
@@ -282,6 +300,57 @@ def test_a_replacement_that_is_stuck_gets_the_lock_and_is_tried_again_later(repl
         replacing.on_exit(child, -9, now)
         now += 2
         assert replacing.decide(now) == [(child + 1, Step.START)]
+
+
+def counting(pool: Pool, child: int, now: float, jobs_left: int) -> list[tuple[int, Step | Order]]:
+    pool.on_jobs_left(child, jobs_left, now)
+    return pool.decide(now)
+
+
+@pytest.fixture
+def preparing() -> Pool:
+    """A pool whose child 0 took 5 s to start and has finished ten jobs a second, and whose child 1 is a spare since second 15."""
+    pool = Pool(1, DRAIN)
+    pool.decide(0)
+    reporting(pool, 0, 5, Report.READY)
+    for second in range(10):
+        assert counting(pool, 0, 5 + second, 200 - 10 * second) == []
+    assert counting(pool, 0, 15, 100) == [(1, Step.START_SPARE)]
+    return pool
+
+
+@pytest.mark.parametrize("reports", [[], [Report.LOADED]])
+def test_a_spare_attaches_only_at_the_limit(preparing: Pool, reports: list[Report]) -> None:
+    assert reporting(preparing, 1, 20, *reports) == []
+    assert reporting(preparing, 0, 25, Report.DUE) == [(1, Order.BEGIN)]
+    assert reporting(preparing, 1, 25, Report.READY) == [(0, Order.RETIRE)]
+
+
+def test_a_spare_is_dismissed_when_the_jobs_stop_and_another_starts_when_they_return(preparing: Pool) -> None:
+    reporting(preparing, 1, 20, Report.LOADED)
+    assert preparing.decide(15 + SPARE_SECONDS) == [(1, Order.STOP)]
+    assert preparing.on_exit(1, 0, 100) is Ending.EXPECTED
+    assert counting(preparing, 0, 1000, 99) == []
+    assert counting(preparing, 0, 1001, 50) == [(2, Step.START_SPARE)]
+
+
+def test_a_failed_spare_leaves_an_ordinary_replacement(preparing: Pool) -> None:
+    assert preparing.on_exit(1, 1, 16) is Ending.FAILED_TO_START
+    assert counting(preparing, 0, 24, 10) == []
+    assert reporting(preparing, 0, 25, Report.DUE) == [(2, Step.START)]
+
+
+def test_a_child_that_was_ended_is_replaced_by_a_new_import(preparing: Pool) -> None:
+    reporting(preparing, 1, 20, Report.LOADED)
+    preparing.on_exit(0, 0, 21)
+    assert preparing.decide(22) == [(1, Order.STOP), (2, Step.START)]
+
+
+def test_a_port_that_was_shared_allows_a_spare(replacing: Pool) -> None:
+    reporting(replacing, 1, 1, Report.HOLDS_PORT, Report.READY)
+    replacing.on_exit(0, 0, 1)
+    counting(replacing, 1, 1, 10)
+    assert counting(replacing, 1, 2, 1) == [(2, Step.START_SPARE)]
 
 
 def test_a_child_that_ignores_the_stop_is_killed():

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from ._programs import MARK_VARIABLE
 
 VARIABLE = "HQUEUE_WORKER_CHANNEL"
+SPARE_VARIABLE = "HQUEUE_WORKER_SPARE"
+"""Unless this is empty, the child waits for `Order.BEGIN` before it attaches."""
 CANNOT_RUN = 78
 """A child's exit status after an error that a restart is unlikely to repair. It is EX_CONFIG of sysexits.h."""
 EXIT_SECONDS = 20
@@ -19,6 +21,8 @@ _READ_BYTES = 65536
 class Report(enum.Enum):
     """A change of a child's state, on which the supervisor bases its decisions."""
 
+    LOADED = "loaded"
+    """It is a spare that has imported the application, and waits."""
     READY = "ready"
     """It has attached to all of its queues, or is about to run its first job."""
     HOLDS_PORT = "holds-port"
@@ -38,8 +42,12 @@ class Note(enum.Enum):
 
     PRINT = "print"
     """The text is for the standard output."""
+    DECLARED = "declared"
+    """It has declared the schedules of all its queues."""
     HEALTHY = "healthy"
     """It is attached and takes jobs."""
+    JOBS_LEFT = "jobs-left"
+    """The text is the number of jobs until `--max-jobs`."""
     HANDLES = "handles"
     """The text lists the signals that the supervisor should pass on."""
     ORIGINS = "origins"
@@ -51,6 +59,10 @@ class Note(enum.Enum):
 class Order(enum.Enum):
     """What the supervisor asks of a child."""
 
+    BEGIN = "begin"
+    """Stop being a spare, and attach."""
+    KEEP_SCHEDULES = "keep-schedules"
+    """Replace no stored schedule. This command has declared them once, and a newer deployment may have changed them since."""
     PAUSE = "pause"
     RESUME = "resume"
     RETIRE = "retire"
@@ -67,6 +79,7 @@ class Channel:
     def __init__(self, descriptor: int) -> None:
         self.descriptor = descriptor
         self.is_closed = False
+        self.is_spare = False
         self._unfinished = b""
 
     @staticmethod
@@ -77,7 +90,9 @@ class Channel:
         descriptor = int(os.environ.pop(VARIABLE))
         os.set_inheritable(descriptor, False)
         # A supervisor of 0.1.4 does not mark its children.
-        return Channel(descriptor) if MARK_VARIABLE in os.environ else LegacyChannel(descriptor)
+        channel = Channel(descriptor) if MARK_VARIABLE in os.environ else LegacyChannel(descriptor)
+        channel.is_spare = bool(os.environ.pop(SPARE_VARIABLE, ""))
+        return channel
 
     def send(self, word: Word, text: str = "") -> None:
         """Does nothing if the other process has ended, which `receive` notices."""

@@ -23,6 +23,8 @@ _CHECK_SECONDS = 1
 """How often a child looks at its jobs and its connections, which costs less than a hook in every job."""
 _PAUSED_CHECK_SECONDS = 0.05
 """A paused child looks more often, because jobs may be waiting for its replacement."""
+_PROGRESS_SECONDS = 0.1
+"""How often a child counts down to `--max-jobs`. The quickest replacement takes a few times as long to start."""
 
 
 class Child:
@@ -36,6 +38,8 @@ class Child:
         self._job_programs = JobPrograms(channel)
         self._alarm = Alarm()
         self._finished = itertools.count(1)
+        self._last_finished = 0
+        self._may_attach = asyncio.Event()
         self._unattached = 0
         self._is_ready = False
         self._is_due = False
@@ -56,6 +60,8 @@ class Child:
     def _supervised(self, subscription: Subscription) -> Subscription:
         def on_attaching() -> None:
             _runtime.block_on(self._alarm.read_worker_timeout(subscription))
+            if self._channel.is_spare:
+                _runtime.block_on(self._wait_as_spare())
 
         listener = functools.partial(self._run_job, subscription.listener)
         supervised = dataclasses.replace(subscription, listener=listener, on_attaching=on_attaching, on_hung=self._on_hung)
@@ -68,7 +74,9 @@ class Child:
         try:
             self._job_programs.run(listener, message)
         finally:
-            if next(self._finished) == self._max_jobs:
+            finished = next(self._finished)
+            self._last_finished = finished
+            if finished == self._max_jobs:
                 # Waiting keeps this thread from starting the next job of its batch.
                 _runtime.block_on(self._on_max_jobs())
 
@@ -76,7 +84,13 @@ class Child:
         _runtime.loop().add_reader(self._channel.descriptor, self._read)
         self._alarm.keep_postponing()
 
+    async def _wait_as_spare(self) -> None:
+        self._channel.send(Report.LOADED)
+        await self._may_attach.wait()
+
     async def _end(self) -> None:
+        # A spare's threads then find that the worker has stopped.
+        self._may_attach.set()
         self._alarm.limit_exit()
         self._job_programs.close()
         if self._worker.slots.has_jobs():
@@ -86,6 +100,7 @@ class Child:
     async def _on_attached(self, text: str) -> None:
         self._unattached -= 1
         if not self._unattached:
+            self._channel.send(Note.DECLARED)
             await self._report_ready()
         self._channel.send(Note.PRINT, text)
 
@@ -96,6 +111,15 @@ class Child:
             self._channel.send(Report.READY)
             self._is_ready = True
             self._check()
+            self._count_down(reported=None)
+
+    def _count_down(self, reported: int | None) -> None:
+        if self._max_jobs is None or self._is_due:
+            return
+        jobs_left = self._max_jobs - self._last_finished
+        if jobs_left != reported:
+            self._channel.send(Note.JOBS_LEFT, str(jobs_left))
+        _runtime.loop().call_later(_PROGRESS_SECONDS, self._count_down, jobs_left)
 
     async def _on_max_jobs(self) -> None:
         self._become_due(logging.INFO, f"it has run {self._max_jobs} jobs")
@@ -116,8 +140,12 @@ class Child:
 
     def _read(self) -> None:
         for word, _ in self._channel.receive():
-            if word is Order.PAUSE:
+            if word is Order.BEGIN:
+                self._may_attach.set()
+            elif word is Order.PAUSE:
                 self._set_paused(True)
+            elif word is Order.KEEP_SCHEDULES:
+                self._worker.is_replacement = True
             elif word is Order.RESUME:
                 _runtime.log(logging.WARNING, "worker process %d takes jobs again, because it cannot be replaced yet", os.getpid())
                 self._set_paused(False)

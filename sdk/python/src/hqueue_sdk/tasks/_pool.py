@@ -7,6 +7,11 @@ when its replacement is ready:
                                 |           |
                                 +-----------+--> RETIRING
 
+So that this pause is short, a *spare* imports the application when a child is near `--max-jobs`. It takes the next place that is free,
+and attaches only then. It is no more than a head start: if it fails or is dismissed, an ordinary replacement starts at the limit.
+
+    LOADING --> LOADED --> STARTING or DISMISSED
+
 A retiring child finishes its healthy jobs, which can take hours. To bound the memory, there are at most twice as many children as wanted.
 
 Sometimes a child has to exit *before* its replacement can start, because that limit is reached or because it holds a port. It then retires
@@ -24,6 +29,7 @@ from dataclasses import dataclass
 
 from .._signals import REPEAT_SECONDS
 from ._channel import CANNOT_RUN, EXIT_SECONDS, Order, Report
+from ._forecast import Forecast
 
 _FIRST_PAUSE_SECONDS = 2
 """Most jobs end within this time. Each further pause of a child is twice as long."""
@@ -41,12 +47,15 @@ _RECHECK_PORT_SECONDS = 600
 """After a child has been due for this long, a replacement is tried despite its port, in case the earlier failure had another cause."""
 _FREE_PORT_SECONDS = 5
 """How long an idle child may take to exit while jobs wait for its port. That is enough for `atexit`, but a thread may never end."""
+SPARE_SECONDS = 2 * LONGEST_PAUSE_SECONDS
+"""How early a spare may start, which suffices for a large application. If no limit has seemed near for as long, it frees its memory."""
 
 
 class Step(enum.Enum):
     """What the supervisor does to a child, apart from sending it an order."""
 
     START = enum.auto()
+    START_SPARE = enum.auto()
     KILL = enum.auto()
 
 
@@ -57,6 +66,9 @@ class Ending(enum.Enum):
 
 
 class _State(enum.Enum):
+    LOADING = enum.auto()
+    LOADED = enum.auto()
+    DISMISSED = enum.auto()
     STARTING = enum.auto()
     WORKING = enum.auto()
     PAUSED = enum.auto()
@@ -72,6 +84,9 @@ class _Child:
     state: _State = _State.STARTING
     pause_seconds: float = _FIRST_PAUSE_SECONDS
     due_at: float = math.inf
+    load_seconds: float = 0
+    forecast: Forecast | None = None
+    near_limit_at: float = -math.inf
     is_killed: bool = False
     holds_port: bool = False
     is_idle: bool = False
@@ -94,6 +109,8 @@ class Pool:
         """This is positive from a failed start until a child is ready."""
         self._start_seconds: float = LONGEST_START_SECONDS
         """The limit for a replacement's start. It grows if the application has needed more than half of it."""
+        self._has_spare_failed = False
+        """This holds until a child is ready."""
         self._has_port_clashed = False
         self._most_ports = 0
         """The most children that have worked at the same time, each with a port."""
@@ -120,8 +137,15 @@ class Pool:
         """Ignores a report that an order has overtaken."""
         child = self._children[child_id]
         match report, child.state:
-            case Report.READY, _State.STARTING:
+            case Report.LOADED, _State.LOADING:
+                child.state = _State.LOADED
+                child.load_seconds = now - child.since
+            # After a downgrade of the SDK, a spare does not wait.
+            case Report.READY, _State.STARTING | _State.LOADING:
                 child.state = _State.WORKING
+                # The factor allows for a slower start and a faster pace.
+                child.forecast = Forecast(min(2 * (now - child.since), SPARE_SECONDS))
+                self._has_spare_failed = False
                 self._start_backoff = 0
                 self._start_seconds = max(self._start_seconds, 2 * (now - child.since))
                 self._most_ports = max(self._most_ports, self._count_ports())
@@ -141,6 +165,11 @@ class Pool:
                 child.is_idle = True
                 self._retire(child, now)
 
+    def on_jobs_left(self, child_id: int, jobs_left: int, now: float) -> None:
+        child = self._children[child_id]
+        if child.forecast is not None and child.forecast.update(jobs_left, now):
+            child.near_limit_at = now
+
     def on_exit(self, child_id: int, status: int, now: float) -> Ending:
         child = self._children.pop(child_id)
         if self._status is not None:
@@ -155,9 +184,17 @@ class Pool:
             return Ending.FAILED_TO_START
         for other in self._in(_State.STARTING):
             other.had_rival = True
+        if child.state is _State.DISMISSED:
+            return Ending.EXPECTED
+        if child.state in (_State.LOADING, _State.LOADED):
+            self._has_spare_failed = True
+            return Ending.FAILED_TO_START
         if child.state is _State.RETIRING and (status == 0 or child.is_killed):
             self._next_start = now
             return Ending.EXPECTED
+        # A child may have been ended so that its replacement loads new code.
+        for spare in self._in(_State.LOADING, _State.LOADED):
+            self._dismiss(spare, now)
         self._next_start = now + _RESTART_SECONDS
         return Ending.CRASHED
 
@@ -166,6 +203,7 @@ class Pool:
         if self._status is None:
             self._retire_replaced(now)
             self._start_missing(now)
+            self._review_spares(now)
             for child in self._in(_State.PAUSED):
                 self._review_paused(child, now)
             for child in self._in(_State.OVERDUE):
@@ -186,6 +224,11 @@ class Pool:
         child.since = now
         self._actions.append((child.id, Order.RETIRE))
 
+    def _dismiss(self, spare: _Child, now: float) -> None:
+        spare.state = _State.DISMISSED
+        spare.since = now
+        self._actions.append((spare.id, Order.STOP))
+
     def _retire_replaced(self, now: float) -> None:
         due = self._in(_State.PAUSED, _State.OVERDUE)
         surplus = len(self._in(_State.WORKING)) + len(due) - self._wanted
@@ -196,7 +239,7 @@ class Pool:
         if self._status is not None:
             return self._kill_at
         # The first children replace nobody, and may take any time.
-        if child.state is _State.STARTING and child.id >= self._wanted:
+        if child.state in (_State.LOADING, _State.DISMISSED, _State.STARTING) and child.id >= self._wanted:
             return child.since + self._start_seconds
         if child.state is _State.RETIRING and child.is_idle and self._blocks_port(child):
             return child.since + _FREE_PORT_SECONDS
@@ -214,18 +257,48 @@ class Pool:
     def _start_missing(self, now: float) -> None:
         taken = sum(self._keeps_its_place(each, now) for each in self._children.values())
         for _ in range(self._wanted - taken):
+            if spares := self._in(_State.LOADED) or self._in(_State.LOADING):
+                self._promote(spares[0], now)
+                continue
             if now < self._next_start or not self._has_room():
                 return
             # After a failure, children start one at a time. One of them then fails alone, which ends the command.
             if self._start_backoff and self._in(_State.STARTING):
                 return
-            child = _Child(next(self._ids), now)
-            self._children[child.id] = child
-            self._actions.append((child.id, Step.START))
+            self._add(_State.STARTING, Step.START, now)
+
+    def _add(self, state: _State, step: Step, now: float) -> None:
+        child = _Child(next(self._ids), now, state)
+        self._children[child.id] = child
+        self._actions.append((child.id, step))
+
+    def _promote(self, spare: _Child, now: float) -> None:
+        if spare.state is _State.LOADED:
+            # The wait is not part of its start.
+            spare.since = now - spare.load_seconds
+        spare.state = _State.STARTING
+        self._actions.append((spare.id, Order.BEGIN))
+
+    def _review_spares(self, now: float) -> None:
+        needed = sum(now - each.near_limit_at < SPARE_SECONDS for each in self._in(_State.WORKING))
+        missing = needed - len(self._in(_State.LOADING, _State.LOADED))
+        for spare in self._in(_State.LOADED)[: max(-missing, 0)]:
+            self._dismiss(spare, now)
+        for _ in range(missing):
+            if self._can_start_spare(now):
+                self._add(_State.LOADING, Step.START_SPARE, now)
+
+    def _can_start_spare(self, now: float) -> bool:
+        """Whether a port can be shared is left for an ordinary replacement to find out."""
+        may_clash = self._most_ports <= self._wanted and any(each.holds_port for each in self._children.values())
+        is_failing = self._has_spare_failed or self._start_backoff > 0 or now < self._next_start
+        return self._has_room() and not (may_clash or is_failing)
 
     def _keeps_its_place(self, child: _Child, now: float) -> bool:
         """Returns whether no replacement should start yet."""
         match child.state:
+            case _State.LOADING | _State.LOADED | _State.DISMISSED:
+                return False
             case _State.STARTING | _State.WORKING:
                 return True
             case _State.PAUSED:

@@ -91,7 +91,7 @@ class _HealthFile:
 
 
 class _Process:
-    def __init__(self, child_id: int, plan: Plan) -> None:
+    def __init__(self, child_id: int, plan: Plan, *, is_spare: bool) -> None:
         self.id = child_id
         self.is_ready = False
         self.handled_signals: set[int] = set()
@@ -102,6 +102,7 @@ class _Process:
         ours, theirs = socket.socketpair()
         with ours, theirs:
             environment = {**os.environ, _channel.VARIABLE: str(theirs.fileno()), _programs.MARK_VARIABLE: self.mark}
+            environment[_channel.SPARE_VARIABLE] = "1" if is_spare else ""
             self.popen = subprocess.Popen(plan.command, env=environment, pass_fds=[theirs.fileno()])
             self.channel = Channel(ours.detach())
 
@@ -118,6 +119,7 @@ class _Supervisor:
         self._pool = Pool(plan.processes, plan.drain_timeout)
         self._children: dict[int, _Process] = {}
         self._printed: set[str] = set()
+        self._has_declared = False
         self._selector = selectors.DefaultSelector()
         self._stop_signals = {signal.SIGINT, signal.SIGTERM}
         # Under `nohup`, SIGHUP is ignored.
@@ -143,8 +145,8 @@ class _Supervisor:
             signal.signal(number, lambda *_: None)
 
     def _carry_out(self, child_id: int, action: Step | Order) -> None:
-        if action is Step.START:
-            self._start(child_id)
+        if action in (Step.START, Step.START_SPARE):
+            self._start(child_id, is_spare=action is Step.START_SPARE)
         elif child := self._children.get(child_id):
             if isinstance(action, Order):
                 child.channel.send(action)
@@ -153,15 +155,17 @@ class _Supervisor:
                 child.programs = _programs.programs_of(child.popen.pid)
                 child.send_signal(signal.SIGKILL)
 
-    def _start(self, child_id: int) -> None:
+    def _start(self, child_id: int, *, is_spare: bool) -> None:
         try:
-            child = _Process(child_id, self._plan)
+            child = _Process(child_id, self._plan, is_spare=is_spare)
         except OSError as error:
             logger.error("cannot start a worker process: %s", error)
             self._pool.on_exit(child_id, _channel.CANNOT_RUN, time.monotonic())
             return
         self._children[child_id] = child
         self._selector.register(child.channel.descriptor, selectors.EVENT_READ, child)
+        if self._has_declared:
+            child.channel.send(Order.KEEP_SCHEDULES)
 
     def _read(self, timeout: float) -> bool:
         """Returns whether there was anything to read."""
@@ -187,6 +191,10 @@ class _Supervisor:
                 self._pool.on_report(child.id, word, time.monotonic())
             elif word is Note.HEALTHY:
                 self._health.touch()
+            elif word is Note.JOBS_LEFT:
+                self._pool.on_jobs_left(child.id, int(text), time.monotonic())
+            elif word is Note.DECLARED:
+                self._keep_schedules()
             elif word is Note.HANDLES:
                 self._forward_signals(child, set(map(int, text.split())))
             elif word is Note.ORIGINS:
@@ -197,6 +205,13 @@ class _Supervisor:
                 self._print_once(text)
         if child.channel.is_closed:
             self._selector.unregister(child.channel.descriptor)
+
+    def _keep_schedules(self) -> None:
+        """The children that have already started need the order too, because one may attach much later."""
+        if not self._has_declared:
+            self._has_declared = True
+            for child in self._children.values():
+                child.channel.send(Order.KEEP_SCHEDULES)
 
     def _forward_signals(self, child: _Process, numbers: set[int]) -> None:
         child.handled_signals = numbers
