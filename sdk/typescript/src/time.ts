@@ -1,13 +1,8 @@
-// Clocks, timers and waits.
+// Waits and timeouts, in real time.
 
-/** Milliseconds on a monotonic clock. On Bun and Deno, each thread counts from its own start. */
-export function now(): number {
-  const [seconds, nanoseconds] = process.hrtime();
-  return seconds * 1e3 + nanoseconds / 1e6;
-}
+import { type Cancel, soon, startTimer } from "./timers";
 
-/** Runs a function after the waiting input has been read. It is saved here, because an application's tests may fake the timers later. */
-export const soon: (run: () => void) => unknown = setImmediate;
+export { afterThisTurn, type Cancel, now, soon, startTimer } from "./timers";
 
 /** Node fires a longer timer at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
@@ -16,12 +11,12 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
  * Calls `expire` after a timeout, unless the returned function is called first. Waiting input is read before the call, so a blocked event
  * loop is not mistaken for a silent broker.
  */
-export function afterTimeout(ms: number, expire: () => void): () => void {
-  let immediate: NodeJS.Immediate | undefined;
-  const timer = setTimeout(() => (immediate = setImmediate(expire)), Math.min(Math.max(ms, 0), MAX_TIMER_MS));
+export function afterTimeout(ms: number, expire: () => void): Cancel {
+  let isCancelled = false;
+  const cancel = startTimer(Math.min(Math.max(ms, 0), MAX_TIMER_MS), () => soon(() => isCancelled || expire()));
   return () => {
-    clearTimeout(timer);
-    clearImmediate(immediate);
+    isCancelled = true;
+    cancel();
   };
 }
 
@@ -46,11 +41,11 @@ export function within<T>(work: Promise<T>, ms: number | undefined, timedOut: ()
 }
 
 export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  let timer: NodeJS.Timeout | undefined;
+  let cancel: Cancel | undefined;
   try {
-    await abortable(new Promise((resolve) => (timer = setTimeout(resolve, ms))), signal);
+    await abortable(new Promise<void>((resolve) => (cancel = startTimer(ms, resolve))), signal);
   } finally {
-    clearTimeout(timer);
+    cancel?.();
   }
 }
 

@@ -3,7 +3,7 @@
 import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls, type SecureContext, TLSSocket } from "node:tls";
 import { describe, hasCode, HQueueError, withMaybeStored } from "../errors";
-import { afterTimeout, now } from "../time";
+import { afterThisTurn, afterTimeout, type Cancel, now, startTimer } from "../time";
 import { callHeader, decodeReply, frameHeader, Frames, RESULT, sequenceOf } from "../wire/framing";
 import type { Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
@@ -74,7 +74,7 @@ export class Connection {
   #isConnected = false;
   #isRetired = false;
   #isFlushScheduled = false;
-  #timer: NodeJS.Timeout | undefined;
+  #cancelCheck: Cancel | undefined;
   #failure: HQueueError | undefined;
   /** The frames of a stream that arrive before it has a listener. */
   #early: Buffer[] | undefined;
@@ -147,7 +147,7 @@ export class Connection {
   close(error = this.networkError("the client closed it")): void {
     if (this.#failure) return;
     this.#failure = error;
-    clearTimeout(this.#timer);
+    this.#cancelCheck?.();
     this.#socket.destroy();
     // With TLS 1.3, a broker refuses a client certificate after the first call was sent, but does not read that call.
     const mayHaveStarted = error.code !== "CERTIFICATE" && this.#refusals < MAX_REFUSALS;
@@ -173,7 +173,7 @@ export class Connection {
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
-    process.nextTick(() => {
+    afterThisTurn(() => {
       this.#isFlushScheduled = false;
       this.#flush();
     });
@@ -240,10 +240,11 @@ export class Connection {
   }
 
   #scheduleCheck(): void {
-    this.#timer ??= setTimeout(() => {
+    const check = () => {
       const firedAt = now();
       afterTimeout(0, () => this.#check(firedAt));
-    }, CHECK_MS).unref();
+    };
+    this.#cancelCheck ??= startTimer(CHECK_MS, check, { ref: false });
   }
 
   /** Retires a silent connection, and ends the time of the calls that are better repeated on a new one. */
@@ -264,7 +265,7 @@ export class Connection {
 
   /** Whatever had arrived by `time` has been read. */
   #check(time: number): void {
-    this.#timer = undefined;
+    this.#cancelCheck = undefined;
     this.#checkSilence(time);
     const timedOut = (call: Call, maybeStored: boolean) =>
       call.reject(new HQueueError("TIMEOUT", `${this.address} did not answer ${call.method} in time`, { retryable: true, maybeStored }));

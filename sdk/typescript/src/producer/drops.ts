@@ -2,6 +2,7 @@
 
 import type { HQueueError } from "../errors";
 import type { Log } from "../log";
+import { startTimer } from "../time";
 
 /** Keeps an outage from flooding the log. */
 const QUIET_MS = 10_000;
@@ -11,7 +12,7 @@ export class Drops {
   readonly #queue: string;
   #count = 0;
   #last: HQueueError | undefined;
-  #quiet: NodeJS.Timeout | undefined;
+  #isQuiet = false;
 
   constructor(log: Log, queue: string) {
     this.#log = log;
@@ -21,7 +22,7 @@ export class Drops {
   add(count: number, error: HQueueError): void {
     this.#count += count;
     this.#last = error;
-    if (!this.#quiet) this.#writeAndPause();
+    if (!this.#isQuiet) this.#writeAndPause();
     this.#log.report(error);
   }
 
@@ -33,7 +34,8 @@ export class Drops {
   }
 
   #writeAndPause(): void {
-    this.#quiet = this.#count === 0 ? undefined : setTimeout(() => this.#writeAndPause(), QUIET_MS).unref();
+    this.#isQuiet = this.#count > 0;
+    if (this.#isQuiet) startTimer(QUIET_MS, () => this.#writeAndPause(), { ref: false });
     this.writeRemaining();
   }
 }

@@ -7,7 +7,7 @@ import { decodeId } from "../id";
 import { type Connection, patienceMs } from "../net/connection";
 import type { Link } from "../net/link";
 import { decodeOutcome, encodeMany } from "../put";
-import { backoffMs, now, soon } from "../time";
+import { backoffMs, type Cancel, now, soon, startTimer } from "../time";
 import { RESULT } from "../wire/framing";
 import type { Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
@@ -52,7 +52,7 @@ export class Sender<T extends Item> {
   readonly #retries: Link;
   readonly #channels = new Map<string, Channel<T>>();
   readonly #partitions = new Map<number, Partition<T>>();
-  readonly #pauses = new Set<NodeJS.Timeout>();
+  readonly #pauses = new Set<Cancel>();
   #unplaced: T[] = [];
   /** Takes the messages without a key for as long as it waits for its call. */
   #collecting: Partition<T> | undefined;
@@ -90,7 +90,7 @@ export class Sender<T extends Item> {
   /** Returns the messages that have no outcome yet. */
   close(): T[] {
     this.#isClosed = true;
-    this.#pauses.forEach(clearTimeout);
+    for (const cancel of this.#pauses) cancel();
     this.#first.destroy();
     this.#retries.destroy();
     return [...[...this.#partitions.values()].flatMap((partition) => partition.takeAll()), ...this.#unplaced.splice(0)];
@@ -116,14 +116,14 @@ export class Sender<T extends Item> {
 
   #pause(error: HQueueError, failures: number, resume: () => void): void {
     this.#lastRetried = { error, at: now() };
-    const timer = setTimeout(() => {
-      this.#pauses.delete(timer);
+    const end = () => {
+      this.#pauses.delete(cancel);
       resume();
       this.#schedule();
-    }, backoffMs(failures));
+    };
     // An enqueue keeps the process alive with a timer of its own.
-    if (this.#sendsJobs) timer.unref();
-    this.#pauses.add(timer);
+    const cancel = startTimer(backoffMs(failures), end, { ref: !this.#sendsJobs });
+    this.#pauses.add(cancel);
   }
 
   async #recount(): Promise<void> {
@@ -212,9 +212,9 @@ export class Sender<T extends Item> {
     const deadline = this.#callDeadline(latest);
     channel.isBusy = true;
     const canLeave = this.#sendsJobs && this.#layout.hasSeveralOwners;
-    const slow = canLeave ? setTimeout(() => this.#leaveSlow(channel.owner), SLOW_MS).unref() : undefined;
+    const cancelLeaving = canLeave ? startTimer(SLOW_MS, () => this.#leaveSlow(channel.owner), { ref: false }) : undefined;
     const reply = await channel.link.once(deadline, (connection) => this.#publish(connection, partitions, deadline)).catch(asHQueueError);
-    clearTimeout(slow);
+    cancelLeaving?.();
     this.#layout.slowOwners.delete(channel.owner);
     channel.isBusy = false;
     const outcomes = (reply instanceof HQueueError ? [] : reply.structs(RESULT)).values();

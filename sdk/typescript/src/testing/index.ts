@@ -5,8 +5,8 @@ import { once } from "node:events";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
+import { now, sleep } from "../time";
 import { findBinary } from "./binary";
 
 /** Long enough for an overloaded CI machine. A broker that exits is reported at once. */
@@ -82,8 +82,8 @@ export class Broker {
     const child = this.#spawn(log);
     await once(child, "spawn");
     this.#child = child;
-    const deadline = performance.now() + START_TIMEOUT_MS;
-    while (isRunning(child) && performance.now() < deadline) {
+    const deadline = now() + START_TIMEOUT_MS;
+    while (isRunning(child) && now() < deadline) {
       const address = /serving on (127\.0\.0\.1:\d+)\D/.exec(readFileSync(log, "utf8"))?.[1];
       if (address !== undefined) {
         this.#address = address;
