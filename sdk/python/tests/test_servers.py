@@ -16,19 +16,35 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from helpers import TIMEOUT, freeze, rows, values, wait, wait_until_consumed
+from helpers import TIMEOUT, fill, freeze, rows, values, wait, wait_until_consumed
 
 import hqueue_sdk
 from hqueue_sdk.testing import Broker
 
 PACKAGE = Path(__file__).resolve().parent.parent
 
+# The rest of an application, which is slow to load. Its `print` makes the example's listener a job that lasts until the drain.
+REST_OF_THE_APPLICATION = """
+import concurrent.futures, os, time
+
+time.sleep(1)
+
+def print(value, flush):
+    os.write(1, b"begun\\n")
+    while "subscriber" not in globals() or subscriber.state.name != "STOPPING":
+        time.sleep(0.01)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        pool.submit(os.write, 1, b"finished\\n").result()
+"""
+
 
 @contextlib.contextmanager
-def serving(server: str, port: int, url: str, directory: Path) -> Iterator[subprocess.Popen[bytes]]:
+def serving(server: str, port: int, url: str, directory: Path, flags: str = "", rest: str = "") -> Iterator[subprocess.Popen[bytes]]:
     manual = (PACKAGE / "../../docs/python.md").read_text()
     [(command, code)] = re.findall(rf"Run `({server} [^`]*)`.*?```python\n(.*?)```", manual, re.DOTALL)
-    (directory / "shop.py").write_text(code)
+    (directory / "shop.py").write_text(code + rest)
+    [hooks] = re.findall(r"as `gunicorn.conf.py`.*?```python\n(.*?)```", manual, re.DOTALL)
+    (directory / "gunicorn.conf.py").write_text(hooks)
     environment = os.environ | {"HQUEUE_CONNECT": url, "HOME": str(directory)}
     if server == "uwsgi":
         # Debian's uWSGI loads the system's Python as a plugin.
@@ -36,7 +52,7 @@ def serving(server: str, port: int, url: str, directory: Path) -> Iterator[subpr
     else:
         environment["PATH"] = str(Path(sys.executable).parent)
     with (directory / "log").open("ab") as log:
-        words = shlex.split(command.replace("8000", str(port)))
+        words = shlex.split(command.replace("8000", str(port))) + shlex.split(flags)
         process = subprocess.Popen(
             words, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
         )
@@ -112,3 +128,27 @@ def test_a_server_survives_a_broker_restart_and_sigterm(
     with hqueue_sdk.connect(broker.url) as client:
         assert sorted(values(client.queue("orders").scan())) == sorted(sent)
         wait(lambda: client.queue("orders").lag("billing").messages == len(sent) - len(set(consumed())))
+
+
+@pytest.mark.parametrize(
+    ("server", "flags"), [("uwsgi", "--processes 1"), ("gunicorn", "--workers 1"), ("gunicorn", "--workers 1 --worker-class sync --preload")]
+)
+def test_a_backlog_runs_only_while_the_whole_application_works(
+    hqueue_broker: Broker, tmp_path: Path, port: int, server: str, flags: str
+) -> None:
+    log = tmp_path / "log"
+    hqueue_broker.create_queue("orders", 1)
+    hqueue_broker.run("add_subscriber", "orders", "billing")
+    with hqueue_sdk.connect(hqueue_broker.url) as client:
+        orders = client.queue("orders")
+        fill(orders, 20)
+        with serving(server, port, hqueue_broker.url, tmp_path, flags, REST_OF_THE_APPLICATION) as process:
+            wait(lambda: re.search(r"begun|b'0'", log.read_text()))
+            # An answer shows that the worker handles signals. The request adds a message to the backlog.
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)) as connection:
+                connection.request("GET", "/?order")
+                assert connection.getresponse().read()
+            process.terminate()
+            assert process.wait(TIMEOUT) in (0, -signal.SIGTERM)
+        assert re.findall(r"begun|finished|b'\d+'|Traceback", log.read_text()) == ["begun", "finished"]
+        wait(lambda: orders.lag("billing").messages == 20)

@@ -1,10 +1,12 @@
 // The packed tarball, installed outside the checkout.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { connect } from "node:net";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { BROKER, Broker, directory, freePort, PACKAGE, run, until } from "./support";
+import { atEnd, BROKER, Broker, directory, freePort, PACKAGE, run, until } from "./support";
 
 async function install(t: TestContext): Promise<string> {
   const project = directory(t);
@@ -91,6 +93,28 @@ test("the package works outside the checkout", async (t) => {
     await server.prints("News to bob@example.com");
     server.process.kill("SIGTERM");
     await server.succeeds();
+    assert.equal(server.errors, "");
+  });
+
+  await t.test("the manual's service drains while a request is still open", async (inner) => {
+    const port = await freePort();
+    const server = start("server.js", { PORT: String(port) });
+    const ask = () => fetch(`http://127.0.0.1:${port}/health`, { headers: { connection: "close" } });
+    const health = async () => (await ask().catch(() => undefined))?.ok;
+    await until("the health check", health);
+    const slow = connect(port, "127.0.0.1");
+    atEnd(inner, () => slow.destroy());
+    await new Promise((resolve) => slow.write("POST /accounts/late@example.com HTTP/1.1\r\nHost: shop\r\n", resolve));
+    // An answer on a later connection shows that the server has read this start of a request.
+    await until("the health check", health);
+    server.process.kill("SIGTERM");
+    await until("the worker's end", async () => {
+      const { subscriptions } = JSON.parse(await broker.run("status", "jobs", "--format", "json"));
+      return subscriptions[0].endpoints.length === 0;
+    });
+    slow.write("Connection: close\r\n\r\n");
+    assert.match(String(await once(slow, "data")), /201 Created/);
+    assert.doesNotMatch(await server.succeeds(), /late@example.com/);
     assert.equal(server.errors, "");
   });
 });

@@ -1,10 +1,12 @@
 import ch.qos.logback.classic.Logger;
 import ch.qos.logback.classic.spi.ILoggingEvent;
 import ch.qos.logback.core.AppenderBase;
+import com.etao.hadoop.hbase.queue.HQueue;
 import com.etao.hadoop.hbase.queue.HQueueClient;
 import com.etao.hadoop.hbase.queue.HQueueSubscriber;
 import com.etao.hadoop.hbase.queue.Message;
 import com.etao.hadoop.hbase.queue.Producer;
+import com.etao.hadoop.hbase.queue.Subscription;
 import com.etao.hadoop.hbase.queue.tasks.Task;
 import jakarta.annotation.PreDestroy;
 import java.io.IOException;
@@ -17,17 +19,18 @@ import org.springframework.web.bind.annotation.RestController;
 
 /** A service that sends from requests, from a log appender and while its beans are destroyed. */
 @EnableAutoConfiguration
-@Import({Queues.class, Mailer.class})
+@Import({Queues.class, Consumers.class, Mailer.class, Audit.class})
 @RestController
 public class Shop {
   private final Producer invoices;
-  private final HQueueSubscriber billing;
+  /** It has a client of its own, so only the SDK's shutdown hook could stop it during a request. */
+  private final HQueueSubscriber bystander;
   private final Task<Mail> sendMail;
 
-  Shop(HQueueClient hqueue, Producer invoices, HQueueSubscriber billing, Task<Mail> sendMail) throws IOException {
+  Shop(HQueueClient hqueue, Producer invoices, Task<Mail> sendMail) throws IOException {
     this.sendMail = sendMail;
     this.invoices = invoices;
-    this.billing = billing;
+    bystander = new HQueue("orders").subscribe(new Subscription("bystander"), order -> { });
     Producer logs = hqueue.queue("logs").createProducer();
     AppenderBase<ILoggingEvent> shipper = new AppenderBase<>() {
       @Override
@@ -41,6 +44,7 @@ public class Shop {
 
   public static void main(String[] arguments) {
     SpringApplication.run(Shop.class, arguments);
+    System.out.println("the shop is ready");
   }
 
   @GetMapping("/send")
@@ -64,7 +68,7 @@ public class Shop {
       }
     }
     invoices.send(new Message("t", "request"));
-    return billing.getState().name();
+    return bystander.getState().name();
   }
 
   @PreDestroy

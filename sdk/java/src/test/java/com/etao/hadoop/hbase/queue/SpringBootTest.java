@@ -32,7 +32,9 @@ import org.junit.jupiter.api.io.TempDir;
 @EnabledIfSystemProperty(named = "spring.jars", matches = ".+", disabledReason = "sdk/java/test downloads Spring Boot")
 class SpringBootTest {
   private static final String IMPORTS = "import com.etao.hadoop.hbase.queue.*; import java.time.*; import org.springframework.context.annotation.*;\n"
-      + "import com.etao.hadoop.hbase.queue.tasks.*; import com.fasterxml.jackson.databind.ObjectMapper;\n";
+      + "import com.etao.hadoop.hbase.queue.tasks.*; import com.fasterxml.jackson.databind.ObjectMapper;\n"
+      + "import org.springframework.boot.context.event.*; import org.springframework.context.*; import org.springframework.context.event.*;\n"
+      + "import org.springframework.stereotype.*;\n";
 
   @RegisterExtension
   final TestBroker broker = new TestBroker();
@@ -45,10 +47,10 @@ class SpringBootTest {
     Queue orders = broker.createQueue("orders", 1);
     Queue invoices = broker.createQueue("invoices", 1);
     Queue logs = broker.createQueue("logs", 1);
-    shop = Fixtures.java(compile(), directory.resolve("log"), "-Dhqueue.connect=" + broker.getAddress(), "Shop",
-        "--server.address=127.0.0.1", "--server.port=0", "--server.shutdown=graceful").start();
+    startShop();
     try {
       String url = "http://127.0.0.1:" + awaitLog("started on port (\\d+)").group(1);
+      awaitLog("the shop is ready");
       broker.kill();
       assertEquals(200, get(url + "/send").get().statusCode());
       broker.start();
@@ -71,6 +73,35 @@ class SpringBootTest {
     assertEquals("outage relayed request bean", values(drain(invoices.getQueueScanner(new Scan()))));
   }
 
+  @Test
+  void aBacklogRunsOnlyWhileTheWholeApplicationWorks() throws Exception {
+    broker.createQueue("orders", 1);
+    broker.createQueue("logs", 1);
+    Queue jobs = broker.createQueue("jobs", 1);
+    for (int number = 0; number < 20; number++) {
+      jobs.put(new Message("send-mail", "{\"to\": \"user-" + number + "\"}").withKey("one at a time"));
+    }
+    startShop();
+    try {
+      awaitLog("mailing user-0");
+      awaitLog("the shop is ready");
+      shop.toHandle().destroy();
+      assertEquals(143, shop.waitFor());
+    } finally {
+      shop.destroyForcibly();
+    }
+    String log = Files.readString(directory.resolve("log"));
+    for (String line : List.of("before ready: CONNECTING CONNECTING", "heard user-0", "the audit closes: STOPPED STOPPED", "closes after 1 mail")) {
+      assertTrue(log.contains(line), log);
+    }
+    await(() -> jobs.getLag("tasks").getMessages() == 19);
+  }
+
+  private void startShop() throws IOException {
+    shop = Fixtures.java(compile(), directory.resolve("log"), "-Dhqueue.connect=" + broker.getAddress(), "Shop",
+        "--server.address=127.0.0.1", "--server.port=0", "--server.shutdown=graceful").start();
+  }
+
   /** Returns the class path of the application. */
   private String compile() throws IOException {
     List<String> entries = new ArrayList<>(List.of(System.getProperty("java.class.path").split(File.pathSeparator)));
@@ -83,7 +114,7 @@ class SpringBootTest {
     Path beans = Files.writeString(directory.resolve("Queues.java"), IMPORTS + example("@Configuration"));
     Path mail = Files.writeString(directory.resolve("Mail.java"), example("public class Mail"));
     assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "-cp", classPath, "-d", directory.toString(), beans.toString(),
-        mail.toString(), "src/test/spring/Shop.java", "src/test/spring/Mailer.java"));
+        mail.toString(), "src/test/spring/Shop.java", "src/test/spring/Mailer.java", "src/test/spring/Audit.java"));
     return classPath;
   }
 
