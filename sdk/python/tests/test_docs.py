@@ -2,6 +2,7 @@
 
 import os
 import re
+import runpy
 import signal
 import subprocess
 import sys
@@ -11,6 +12,7 @@ import pytest
 from helpers import TIMEOUT, rows, wait, wait_until_consumed
 
 import hqueue_sdk
+from hqueue_sdk.tasks import Tasks
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -52,6 +54,21 @@ def test_the_readme(hqueue_broker, tmp_path):
     output = run(code, hqueue_broker, "jobs", tmp_path, logs="task bill has failed for good: .*Reject: not approved\n")
     assert sorted(re.findall(r"billed order (\d)", output)) == ["0", "1"]
     assert len(rows(hqueue_broker, "dlq", "list", "jobs", "tasks")) == 1
+
+
+def test_the_optional_argument_fits_old_and_new_code(tmp_path: Path) -> None:
+    [parameter] = re.findall(r"^\| Python \|.*`(.*)`", (ROOT / "docs/workers.md").read_text(), re.MULTILINE)
+    tasks = Tasks("jobs")
+    file = tmp_path / "example.py"
+    file.write_text("@tasks.task(name='mail')\ndef mail(to, " + parameter.replace("\\|", "|") + "): sent.append(cc)")
+    module = runpy.run_path(str(file), {"tasks": tasks, "sent": []})
+    with tasks.recording() as enqueued:
+        module["mail"].enqueue("ann")
+        module["mail"].enqueue("ann", cc="bob")
+    assert [job.arguments for job in enqueued] == [{"to": "ann"}, {"to": "ann", "cc": "bob"}]
+    for job in enqueued:
+        module["mail"].call(**job.arguments)
+    assert module["sent"] == [None, "bob"]
 
 
 MANUAL = examples("docs/python.md")

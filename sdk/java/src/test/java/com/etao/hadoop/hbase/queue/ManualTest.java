@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.ByteArrayOutputStream;
 import java.io.PrintStream;
 import java.net.URL;
@@ -65,6 +66,22 @@ class ManualTest {
     broker.run(create.trim().substring("hqueue ".length()).split(" "));
     String printed = outputOf(directory, loader -> loader.loadClass("Pages").getMethod("main", String[].class).invoke(null, (Object) new String[0]));
     assertTrue(printed.contains("scanned page 1") && printed.contains("received page 1"), printed);
+  }
+
+  @Test
+  void theOptionalArgumentFitsOldAndNewCode(@TempDir Path directory) throws Throwable {
+    String page = Files.readString(Path.of("../../docs/workers.md"));
+    String field = Pattern.compile("`(@JsonInclude.*?)`").matcher(page).results().findAny().get().group(1);
+    Path source = Files.writeString(directory.resolve("Copied.java"), "import com.fasterxml.jackson.annotation.JsonInclude;"
+        + "public class Copied { public String to; " + field + " }");
+    assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, source.toString()));
+    String printed = outputOf(directory, loader -> {
+      ObjectMapper mapper = new ObjectMapper();
+      for (String job : List.of("{'to':'a'}", "{'to':'a','cc':'b'}")) {
+        System.out.print(mapper.writeValueAsString(mapper.readValue(job.replace('\'', '"'), loader.loadClass("Copied"))));
+      }
+    });
+    assertEquals("{'to':'a'}{'to':'a','cc':'b'}", printed.replace('"', '\''));
   }
 
   /** Runs classes from the directory against the test's broker, and returns what they print. */
