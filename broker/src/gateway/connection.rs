@@ -115,8 +115,9 @@ fn channel(gateway: Arc<ThriftGateway>, caller: Caller) -> impl Fn(&Session, &Ca
 
 fn attach(gateway: &ThriftGateway, caller: &Caller, session: &Session, call: &Call) -> ReplyFuture {
     let (api, caller, session) = (Arc::clone(&gateway.api), caller.clone(), session.clone());
+    let hurry = call.hurry.clone();
     let handler = move |args| async move {
-        caller.run(args, |context, args| api.attachments().attach(context, caller.clone(), &session, args)).await
+        caller.run(args, |context, args| api.attachments().attach(context, caller.clone(), &session, &hurry, args)).await
     };
     codec::handle::<rpc::Attach, _>(call, handler)
 }

@@ -75,7 +75,7 @@ impl Service for ThriftGateway {
     }
 
     fn waits(&self, method: &[u8]) -> bool {
-        is::<rpc::Fetch>(split_origin(method).1)
+        is::<rpc::Fetch>(split_origin(method).1) || is::<rpc::Attach>(method)
     }
 
     fn open(self: Arc<Self>, session: &Session) -> Option<Arc<dyn Service>> {

@@ -23,6 +23,7 @@ mod clients;
 mod cluster;
 mod concurrency;
 mod delayed;
+mod enrollment;
 mod evidence;
 mod fairness;
 mod finished;

@@ -1,4 +1,8 @@
 //! What all ways to register have in common: checking the request, and creating or extending its subscriber.
+//!
+//! A whole fleet registers at once, so only a registration that changes the subscriber takes its lock. Any other one writes its nodes
+//! and then [confirms](Enrollment::confirm) that no command has got in between. Those that would change the subscriber take turns,
+//! and look again when theirs comes. So a broker makes a fleet's change once, and a command waits behind one registration at most.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +15,7 @@ use super::options;
 use crate::api::RequestContext;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, check_size, parse_position};
-use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, being_changed};
+use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, Turn};
 use crate::api::subscribers::widening;
 use crate::catalog::Queue;
 use crate::cluster::Feature;
@@ -21,6 +25,9 @@ use crate::peer::Router;
 use crate::peer::calls::Narrowing;
 use crate::reconcile::{shown_until, unapplied_options};
 use crate::refusal::Refusal;
+
+/// How often a registration is made before it is refused. Each repetition takes another command that deletes or changes the subscriber.
+pub const ATTEMPTS: usize = 3;
 
 /// The subscription that a registration asks for.
 #[derive(Clone, Debug)]
@@ -39,6 +46,7 @@ pub struct Wanted {
 
 impl Wanted {
     pub fn parse(queue: &Queue, request: TRegistration) -> Result<Self, Refusal> {
+        let is_returning = is_returning(&request);
         let name = check_name(request.subscriber.as_deref().unwrap_or_default())?;
         let mut start = parse_position(request.start_position.as_deref())?;
         let mut partition_starts = BTreeMap::new();
@@ -46,7 +54,6 @@ impl Wanted {
             queue.check_partition(partition)?;
             partition_starts.insert(partition, parse_position(Some(&text))?);
         }
-        let is_returning = request.queue_i_d.as_ref().is_some_and(|id| !id.is_empty());
         // The consumer was running before this queue was created, so all of its messages are new to it.
         if request.queue_i_d.is_some_and(|id| !id.is_empty() && id != queue.uid.to_string()) {
             (start, partition_starts) = (Position::Earliest, BTreeMap::new());
@@ -108,7 +115,20 @@ impl Wanted {
         let mut next = stored.clone();
         next.set_consumer_topics(&self.record.topics);
         next.consumer_options = options::normalize(&self.options, &stored.options).unwrap_or_default();
-        next == *stored && self.fits(queue, stored)
+        // A new process turns a list of all partitions into none, so that the subscriber reads added ones too.
+        let lists_all = stored.partitions.iter().copied().eq(0..queue.partitions());
+        next == *stored && self.fits(queue, stored) && (self.is_returning || !lists_all)
+    }
+
+    /// [Inherits](Self::inherit) from the record and returns true, if registering would leave it as it is.
+    fn inherit_if_unchanged(&mut self, queue: &Queue, stored: Option<&SubscriberRecord>) -> bool {
+        let mut completed = self.clone();
+        let is_unchanged =
+            stored.is_some_and(|stored| completed.inherit(stored).is_ok() && completed.changes_nothing(queue, stored));
+        if is_unchanged {
+            *self = completed;
+        }
+        is_unchanged
     }
 
     fn start_of(&self, partition: i16) -> Position {
@@ -116,10 +136,15 @@ impl Wanted {
     }
 }
 
+/// Whether the process has been registered before.
+pub fn is_returning(request: &TRegistration) -> bool {
+    request.queue_i_d.as_ref().is_some_and(|id| !id.is_empty())
+}
+
 /// A subscriber as a registration has found it. It is changed only under its lock.
 pub struct Found<'a> {
     stored: Option<SubscriberRecord>,
-    lock: Option<SubscriberLock<'a>>,
+    lock: Option<(SubscriberLock<'a>, Turn)>,
 }
 
 impl Found<'_> {
@@ -145,42 +170,39 @@ pub struct Enrollment {
 }
 
 impl Enrollment {
-    /// Locks the subscriber, and gives `wanted` the operator's topics and partitions where it names none.
-    pub async fn lock<'a>(&'a self, queue: &'a Queue, wanted: &mut Wanted) -> Result<Found<'a>, Refusal> {
+    /// Reads the subscriber, and locks it if the process changes it. Gives `wanted` the operator's topics and partitions where it names
+    /// none. The caller has to [`confirm`](Self::confirm) its registration. Cancel safe.
+    pub async fn find<'a>(&'a self, queue: &'a Queue, wanted: &mut Wanted) -> Result<Found<'a>, Refusal> {
+        // Messages would be held for a process that is waiting in `confirm`. A returning one has jobs to name, which cannot wait.
+        if !wanted.is_returning {
+            self.records.wait_for_commands(queue, &wanted.name).await?;
+        }
+        let stored = self.records.stored(queue, &wanted.name).await?;
+        if wanted.inherit_if_unchanged(queue, stored.as_ref()) {
+            return Ok(Found { stored, lock: None });
+        }
+        let (mut turn, stored) = self.records.take_turn(queue, &wanted.name).await?;
+        if wanted.inherit_if_unchanged(queue, stored.as_ref()) {
+            return Ok(Found { stored, lock: None });
+        }
+        turn.begin_change();
         let lock = self.records.lock(queue, &wanted.name).await?;
         let stored = self.records.stored(queue, &wanted.name).await?;
         if let Some(stored) = &stored {
             wanted.inherit(stored)?;
         }
-        Ok(Found { stored, lock: Some(lock) })
+        Ok(Found { stored, lock: Some((lock, turn)) })
     }
 
-    /// Like [`lock`](Self::lock), but a returning process that changes nothing takes no lock, so that a whole fleet can return at once.
-    /// The caller has to [`confirm`](Self::confirm) its registration.
-    pub async fn lock_if_needed<'a>(&'a self, queue: &'a Queue, wanted: &mut Wanted) -> Result<Found<'a>, Refusal> {
-        if wanted.is_returning
-            && let Some(stored) = self.records.stored(queue, &wanted.name).await?
-        {
-            let mut completed = wanted.clone();
-            if completed.inherit(&stored).is_ok() && completed.changes_nothing(queue, &stored) {
-                *wanted = completed;
-                return Ok(Found { stored: Some(stored), lock: None });
-            }
-        }
-        self.lock(queue, wanted).await
-    }
-
-    /// Checks that no command has deleted or changed the subscriber while the registration's nodes were written without the lock.
-    /// A command that begins later sees those nodes. After an error, the process attaches again.
-    pub async fn confirm(&self, queue: &Queue, found: Found<'_>, wanted: &Wanted) -> Result<(), Refusal> {
+    /// Returns false if a command has deleted or changed the subscriber while the registration's nodes were written without the lock.
+    /// A command that begins later sees those nodes.
+    pub async fn confirm(&self, queue: &Queue, found: Found<'_>, wanted: &Wanted) -> Result<bool, Refusal> {
         if found.lock.is_some() {
-            return Ok(());
+            return Ok(true);
         }
         self.records.wait_for_commands(queue, &wanted.name).await?;
-        match self.records.stored(queue, &wanted.name).await? {
-            Some(stored) if wanted.fits(queue, &stored) => Ok(()),
-            _ => Err(being_changed(queue.name.as_str(), &wanted.name)),
-        }
+        let Some(stored) = self.records.stored(queue, &wanted.name).await? else { return Ok(false) };
+        Ok(found.stored.is_none_or(|earlier| earlier.created == stored.created) && wanted.fits(queue, &stored))
     }
 
     /// Creates the subscriber, or adds the wanted partitions to it and stores the wanted topics.

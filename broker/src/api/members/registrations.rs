@@ -9,10 +9,11 @@ use hqueue_protocol::rpc;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::enrollment::{Enrollment, Wanted};
+use super::enrollment::{ATTEMPTS, Enrollment, Wanted};
 use crate::api::access::Holder;
 use crate::api::context::Context;
 use crate::api::leases::Leases;
+use crate::api::subscribers::subscriber_records::being_changed;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
 use crate::cluster::{Feature, Lease};
@@ -79,6 +80,17 @@ impl Registrations {
 
     /// Registers an endpoint, and creates the subscriber if the name is new.
     pub async fn subscribe(&self, context: RequestContext, args: rpc::SubscribeArgs) -> Result<TRegistered, Refusal> {
+        for _ in 0..ATTEMPTS {
+            if let Some(registered) = self.try_subscribe(context, args.clone()).await? {
+                return Ok(registered);
+            }
+        }
+        let subscriber = args.registration.subscriber.unwrap_or_default();
+        Err(being_changed(&String::from_utf8_lossy(&args.queue_name), &String::from_utf8_lossy(&subscriber)))
+    }
+
+    /// Returns `None` if a command has got in between.
+    async fn try_subscribe(&self, context: RequestContext, args: rpc::SubscribeArgs) -> Result<Option<TRegistered>, Refusal> {
         let (queue, request, id) = (self.broker.registry.find(&args.queue_name).await?, args.registration, fastrand::i64(1..));
         let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
         let mut endpoint = EndpointRecord::listening(address.clone(), request.accepts_stream == Some(true));
@@ -87,7 +99,7 @@ impl Registrations {
         let name = wanted.name.clone();
         self.enrollment.records.check_endpoint(&address.address)?;
         self.broker.router.placement().require(&Feature::of_registration(&address)).await?;
-        let locked = self.enrollment.lock(&queue, &mut wanted).await?;
+        let found = self.enrollment.find(&queue, &mut wanted).await?;
         // A second registration of the same address comes from a restarted process.
         for replaced in self.leases.remove_if(|r| r.belongs_to(&queue, &name) && r.address == address.address) {
             replaced.remove_nodes().await;
@@ -101,7 +113,7 @@ impl Registrations {
             partitions.len(),
             &wanted.record.topics,
         )?;
-        let enrolled = self.enrollment.enroll(context, &queue, &locked, &wanted).await?;
+        let enrolled = self.enrollment.enroll(context, &queue, &found, &wanted).await?;
         let registration = Arc::new(Registration {
             id,
             _memory: memory,
@@ -119,23 +131,34 @@ impl Registrations {
             partitions: Mutex::new(partitions.clone()),
             wants_all: wanted.record.partitions.is_empty(),
         });
-        self.write_nodes(&registration).await?;
-        self.leases.insert(id, Arc::clone(&registration));
+        let written = self.write_nodes(&registration).await;
+        if written.is_ok() {
+            self.leases.insert(id, Arc::clone(&registration));
+        }
+        // This comes first, because a deletion also makes the write fail.
+        let confirmed = self.enrollment.confirm(&queue, found, &wanted).await;
+        if confirmed != Ok(true) {
+            self.leases.remove(id);
+            registration.remove_nodes().await;
+            return confirmed.map(|_| None);
+        }
+        written?;
         if partitions.iter().any(|p| queue.owns(*p)) {
             self.broker
                 .registry
                 .wait_until(APPLY_TIMEOUT, || queue.subscription(&name).is_ok_and(|s| s.endpoint_of(id).is_some()))
                 .await;
         }
-        Ok(TRegistered::new(id, to_i64(LIFETIME.as_millis()), queue.uid.to_string(), enrolled.warnings))
+        Ok(Some(TRegistered::new(id, to_i64(LIFETIME.as_millis()), queue.uid.to_string(), enrolled.warnings)))
     }
 
     /// Does the part of [`subscribe`](Self::subscribe) that a consumer with its own ZooKeeper session needs.
     pub async fn prepare(&self, context: RequestContext, args: rpc::PrepareSubscriberArgs) -> Result<TPrepared, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let mut wanted = Wanted::parse(&queue, args.registration)?;
-        let locked = self.enrollment.lock(&queue, &mut wanted).await?;
-        let enrolled = self.enrollment.enroll(context, &queue, &locked, &wanted).await?;
+        // There is nothing to confirm, because the consumer writes its nodes after the reply.
+        let found = self.enrollment.find(&queue, &mut wanted).await?;
+        let enrolled = self.enrollment.enroll(context, &queue, &found, &wanted).await?;
         Ok(TPrepared::new(wanted.member_topics(), wanted.record.partitions, queue.uid.to_string(), enrolled.warnings))
     }
 

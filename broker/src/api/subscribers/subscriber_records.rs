@@ -80,17 +80,52 @@ impl Drop for LockNode {
     }
 }
 
+/// The right to be the one registration of this broker that waits for a subscriber's lock, or holds it.
+pub struct Turn(OwnedMutexGuard<Option<Reading>>);
+
+impl Turn {
+    /// Keeps the next registration from using the record that this one has seen.
+    pub fn begin_change(&mut self) {
+        *self.0 = None;
+    }
+}
+
+/// One read of a record.
+#[derive(Debug)]
+struct Reading {
+    began: Instant,
+    stored: Option<SubscriberRecord>,
+}
+
+/// The mutexes that are held or awaited, by the path of the record.
+#[derive(Debug)]
+struct Mutexes<T>(parking_lot::Mutex<BTreeMap<String, Weak<Mutex<T>>>>);
+
+impl<T: Default> Mutexes<T> {
+    const fn new() -> Self {
+        Self(parking_lot::Mutex::new(BTreeMap::new()))
+    }
+
+    fn of(&self, path: String) -> Arc<Mutex<T>> {
+        let mut all = self.0.lock();
+        all.retain(|_, mutex| mutex.strong_count() > 0);
+        let mutex = all.get(&path).and_then(Weak::upgrade).unwrap_or_default();
+        all.insert(path, Arc::downgrade(&mutex));
+        mutex
+    }
+}
+
 #[derive(Debug)]
 pub struct SubscriberRecords {
     broker: Arc<Context>,
     allow: Arc<AllowList>,
-    /// The local locks that are held or awaited, by the path of the record.
-    locks: parking_lot::Mutex<BTreeMap<String, Weak<Mutex<()>>>>,
+    locks: Mutexes<()>,
+    turns: Mutexes<Option<Reading>>,
 }
 
 impl SubscriberRecords {
     pub const fn new(broker: Arc<Context>, allow: Arc<AllowList>) -> Self {
-        Self { allow, broker, locks: parking_lot::Mutex::new(BTreeMap::new()) }
+        Self { allow, broker, locks: Mutexes::new(), turns: Mutexes::new() }
     }
 
     /// Rejects a malformed `[tls://]host:port`, or one that the allow-list is certain to deny when it is dialed.
@@ -115,7 +150,7 @@ impl SubscriberRecords {
     }
 
     pub async fn lock<'a>(&'a self, queue: &'a Queue, name: &str) -> Result<SubscriberLock<'a>, Refusal> {
-        let of_name = self.local_lock(record_path(queue, name)?).lock_owned().await;
+        let of_name = self.locks.of(record_path(queue, name)?).lock_owned().await;
         let local = queue.commands.lock().await;
         let Some(Cluster { claims, .. }) = self.broker.router.placement().cluster() else {
             return Ok(SubscriberLock { _node: None, _name: of_name, queue: Some(local) });
@@ -144,7 +179,7 @@ impl SubscriberRecords {
     /// Waits for the commands on the subscriber that have already begun. Unlike [`lock`](Self::lock), this writes nothing, and callers
     /// do not wait for each other.
     pub async fn wait_for_commands(&self, queue: &Queue, name: &str) -> Result<(), Refusal> {
-        drop(self.local_lock(record_path(queue, name)?).lock_owned().await);
+        drop(self.locks.of(record_path(queue, name)?).lock_owned().await);
         let Some(Cluster { claims, .. }) = self.broker.router.placement().cluster() else { return Ok(()) };
         let queue = queue.name.as_str();
         let path = paths::changing_subscriber(queue, name);
@@ -161,12 +196,18 @@ impl SubscriberRecords {
         Ok(())
     }
 
-    fn local_lock(&self, path: String) -> Arc<Mutex<()>> {
-        let mut locks = self.locks.lock();
-        locks.retain(|_, lock| lock.strong_count() > 0);
-        let lock = locks.get(&path).and_then(Weak::upgrade).unwrap_or_default();
-        locks.insert(path, Arc::downgrade(&lock));
-        lock
+    /// Waits for the earlier registrations that may change the subscriber, and returns the record as they have left it.
+    /// Those that have waited together share one read.
+    pub async fn take_turn(&self, queue: &Queue, name: &str) -> Result<(Turn, Option<SubscriberRecord>), Refusal> {
+        let asked = Instant::now();
+        let mut latest = self.turns.of(record_path(queue, name)?).lock_owned().await;
+        let reading = match latest.take() {
+            Some(reading) if reading.began > asked => reading,
+            _ => Reading { began: Instant::now(), stored: self.stored(queue, name).await? },
+        };
+        let stored = reading.stored.clone();
+        *latest = Some(reading);
+        Ok((Turn(latest), stored))
     }
 
     /// Whether any broker holds the subscriber's lock.

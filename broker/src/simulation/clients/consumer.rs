@@ -109,7 +109,7 @@ impl<H> ConsumerWith<H> {
     }
 }
 
-pub(super) fn registration(threads: u16) -> TRegistration {
+pub fn registration(threads: u16) -> TRegistration {
     // Unlike the default value, an empty struct has no field set.
     let unset: TRegistration = decode(&[0]);
     let connections = threads.min(hqueue_metadata::MAX_CONNECTIONS);

@@ -23,6 +23,8 @@ pub struct Server {
     sessions: BTreeMap<i64, Session>,
     /// A watch fires when its sender is dropped.
     watches: BTreeMap<Interest, Vec<oneshot::Sender<()>>>,
+    /// How often each path has been created.
+    creations: BTreeMap<String, usize>,
     last_session: i64,
     last_sequential: u32,
 }
@@ -76,7 +78,12 @@ impl Server {
         let owner_session = (kind != NodeKind::Persistent).then_some(session);
         self.nodes.insert(path.clone(), (Node { payload: payload.to_vec(), version: 0, owner_session }, Moment::now()));
         self.came_or_went(&path);
+        *self.creations.entry(path.clone()).or_default() += 1;
         Ok(Created { path, session: owner_session })
+    }
+
+    pub fn creations(&self, path: &str) -> usize {
+        self.creations.get(path).copied().unwrap_or(0)
     }
 
     fn exists(&self, path: &str) -> bool {

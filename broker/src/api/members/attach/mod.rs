@@ -13,13 +13,14 @@ use hqueue_delivery::Topic;
 use hqueue_metadata::{AddressRecord, EndpointRecord, MetadataStore, TopicsRecord};
 use hqueue_protocol::generated::{TAttached, TRegistration};
 use hqueue_protocol::rpc;
-use hqueue_protocol::server::Session;
+use hqueue_protocol::server::{Hurry, Session};
 use tokio::sync::oneshot;
 
 use self::attachment::{Attachment, concurrency};
 use self::share::Share;
-use super::enrollment::{Enrollment, Wanted};
+use super::enrollment::{ATTEMPTS, Enrollment, Wanted, is_returning};
 use crate::api::access::{Caller, RequestContext};
+use crate::api::subscribers::subscriber_records::being_changed;
 use crate::catalog::QueueRegistry;
 use crate::cluster::{Feature, Lease};
 use crate::memory::{DeliveryBudget, Reservation};
@@ -66,8 +67,30 @@ impl Attachments {
         context: RequestContext,
         caller: Caller,
         session: &Session,
-        mut args: rpc::AttachArgs,
+        hurry: &Hurry,
+        args: rpc::AttachArgs,
     ) -> Result<TAttached, Refusal> {
+        let queue = String::from_utf8_lossy(&args.queue_name).into_owned();
+        let subscriber = String::from_utf8_lossy(args.registration.subscriber.as_deref().unwrap_or_default()).into_owned();
+        // An SDK reports an error of the first `attach` to the application, and repeats later ones itself.
+        let attempts = if is_returning(&args.registration) { 1 } else { ATTEMPTS };
+        for args in std::iter::repeat_n(args, attempts) {
+            if let Some(attached) = self.try_attach(context, caller.clone(), session, hurry, args).await? {
+                return Ok(attached);
+            }
+        }
+        Err(being_changed(&queue, &subscriber))
+    }
+
+    /// Returns `None` if a command has got in between.
+    async fn try_attach(
+        &self,
+        context: RequestContext,
+        caller: Caller,
+        session: &Session,
+        hurry: &Hurry,
+        mut args: rpc::AttachArgs,
+    ) -> Result<Option<TAttached>, Refusal> {
         let AttachContext { metadata, registry, placement, scope, .. } = &*self.context;
         let lease = Lease::new(&**metadata.coordinator());
         let metadata_session = lease.session().ok_or_else(|| Refusal::no_session(lease.cut_off()))?;
@@ -92,7 +115,7 @@ impl Attachments {
         endpoint.connections_is_default = request.connections_is_default == Some(true) && !has_own_slots;
         let mut wanted = Wanted::parse(&queue, request)?;
         placement.require(&[Feature::ATTACH]).await?;
-        let mut found = self.enrollment.lock_if_needed(&queue, &mut wanted).await?;
+        let mut found = unless_gone(hurry, self.enrollment.find(&queue, &mut wanted)).await?;
         let mut share = Share::new(Arc::clone(&queue), wanted.record.partitions.clone());
         share.refresh(&self.context);
         metadata.check_registration_fits(queue.name.as_str(), &wanted.name, share.partitions())?;
@@ -102,6 +125,7 @@ impl Attachments {
             share.partitions().len(),
             &wanted.record.topics,
         )?;
+        // This runs to its end, so that the next attempt finds even a subscriber that takes long to create.
         let enrolled = self.enrollment.enroll(context, &queue, &found, &wanted).await?;
         // Adopting a worker's jobs can take seconds, and the other workers have only a few to name theirs.
         if wanted.is_returning || !link.named().is_empty() {
@@ -128,16 +152,19 @@ impl Attachments {
             _memory: memory,
             _task_memory: task_memory,
         };
-        // A task of its own, so that the znodes are removed even if this call is cancelled.
-        let (ready, registered) = oneshot::channel();
-        scope.spawn(attachment.run(share, owners.clone(), ready));
-        let stream = registered.await.map_err(|_| Refusal::busy("the broker is stopping"))?;
-        // This comes first, because a deletion also makes the registration fail.
-        self.enrollment.confirm(&queue, found, &wanted).await?;
-        session.upgrade(stream?);
+        let register = async {
+            // A task of its own, so that the znodes are removed even if this call is cancelled.
+            let (ready, registered) = oneshot::channel();
+            scope.spawn(attachment.run(share, owners.clone(), ready));
+            let stream = registered.await.map_err(|_| Refusal::busy("the broker is stopping"))?;
+            // This comes first, because a deletion also makes the registration fail.
+            self.enrollment.confirm(&queue, found, &wanted).await?.then_some(stream).transpose()
+        };
+        let Some(stream) = unless_gone(hurry, Box::pin(register)).await? else { return Ok(None) };
+        session.upgrade(stream);
         let (address, heartbeat_ms) = (self.context.address.clone(), to_i32(HEARTBEAT.as_millis()));
         let warnings: Vec<String> = enrolled.warnings.into_iter().flatten().chain(grant.warning).collect();
-        Ok(TAttached::new(
+        Ok(Some(TAttached::new(
             address,
             owners,
             heartbeat_ms,
@@ -147,7 +174,16 @@ impl Attachments {
             is_worker,
             tasks.map(|_| true),
             grant.slots.map(to_i32),
-        ))
+        )))
+    }
+}
+
+/// Drops a step of an `attach` that its client has given up. It could delay other consumers, and displace the client's next attempt.
+async fn unless_gone<T>(hurry: &Hurry, step: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
+    tokio::select! {
+        biased;
+        () = hurry.told() => Err(Refusal::busy("not attached, because the connection is closing")),
+        result = step => result,
     }
 }
 
