@@ -15,6 +15,7 @@ mod put_group;
 mod releaser;
 mod scheduler;
 mod search;
+mod shared_reads;
 #[cfg(test)]
 mod tests;
 

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::context::Context;
 use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Report, Request};
 use super::search;
+use super::shared_reads::SharedReads;
 use crate::refusal::Refusal;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -150,6 +151,8 @@ impl Releaser {
         let mut cancellations = Vec::new();
         let mut named_cancellations = Vec::new();
         let mut releases = Vec::new();
+        let mut finds = SharedReads::new();
+        let mut listings = SharedReads::new();
         for request in requests {
             if request.among().is_some_and(|count| count < self.context.ownership.partitions()) {
                 request.fail(partitions_added(&self.context.queue));
@@ -163,8 +166,8 @@ impl Releaser {
                 Request::Cancel(handle, reply) => cancellations.push((handle, reply)),
                 Request::Release(handle, reply) => releases.push((handle, reply)),
                 Request::Name { name, action: NameAction::Cancel, reply, .. } => named_cancellations.push((name, reply)),
-                Request::Name { name, action, reply, .. } => drop(reply.send(self.find(&name, action).await)),
-                Request::List(listed, after, limit, reply) => drop(reply.send(self.list(listed, after, limit).await)),
+                Request::Name { name, action, reply, .. } => finds.add((name, action), reply),
+                Request::List(listed, after, limit, reply) => listings.add((listed, after, limit), reply),
                 Request::Read(handle, reply) => drop(reply.send(self.schedule.read(handle).await.map_err(Refusal::from))),
                 Request::Match(selector, puts, reply) => {
                     drop(reply.send(search::read_matches(&self.context, &self.schedule, &selector, puts).await));
@@ -172,6 +175,8 @@ impl Releaser {
                 Request::Lookup(key, reply) => lookups.push((key, reply)),
             }
         }
+        finds.answer(|(name, action)| self.find(name, action)).await;
+        listings.answer(|(listed, after, limit)| self.list(listed, after, limit)).await;
         if !puts.is_empty() {
             let results = self.put(puts).await;
             self.reply(put_replies, results, |put| put.replaced > 0);
@@ -222,8 +227,8 @@ impl Releaser {
         self.schedule.lookup(key, self.now_ms()).await?.transpose().map_err(Refusal::invalid)
     }
 
-    async fn find(&self, name: &PutName, action: NameAction) -> Result<Found, Refusal> {
-        let Some(put) = self.schedule.find(name).await? else { return Ok(None) };
+    async fn find(&self, name: PutName, action: NameAction) -> Result<Found, Refusal> {
+        let Some(put) = self.schedule.find(&name).await? else { return Ok(None) };
         let messages = if action == NameAction::Read { self.schedule.read(put.handle).await? } else { None };
         Ok(Some((put, messages)))
     }
