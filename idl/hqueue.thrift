@@ -721,6 +721,12 @@ service HQueueService {
   /** Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both. */
   list<TDelayedPut> listSchedules(1: Text queueName, 2: string afterHandle, 3: i32 limit) throws (1: HQueueError error),
   /**
+   * Compares a rule with that of the pending put with this name and key, regardless of spelling. Returns a description of the stored rule
+   * if it differs, and otherwise an empty string. Empty and zero arguments count as absent. Brokers up to 0.1.5 do not have this method.
+   */
+  string compareSchedule(1: Text queueName, 2: string name, 3: Text key, 4: string cron, 5: string timeZone, 6: i64 everyMs)
+    throws (1: HQueueError error),
+  /**
    * What has become of a job for one subscriber. An empty subscriber selects the one with which the job has got least far, among those that
    * want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
    * INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
@@ -943,7 +949,7 @@ struct TAttempt {
   14: optional binary topic,
   /** The stack trace that the consumer sent. Only the newest failures keep theirs. It is left out for a caller that may not consume. */
   15: optional string trace,
-  /** The job id of the first message. A broker before 0.1.6 leaves it out. */
+  /** The job id of the first message or, for a success, of the one that the query names. A broker before 0.1.6 leaves it out. */
   16: optional string jobID
 }
 
@@ -1520,6 +1526,8 @@ service HQueueAdminService {
    * their ids keep rising. Returns those partitions. With dryRun nothing is changed.
    */
   list<TLostPartitions> decommissionBroker(1: string broker, 2: bool dryRun) throws (1: HQueueError error),
+  /** Ends the notices about outboxes that no running broker relays, and returns their databases. No row is changed. */
+  list<string> forgetOutboxes() throws (1: HQueueError error),
   /** Begins a backup of a standalone broker with the log store. It is closed after two minutes without a call. */
   TBackup openBackup() throws (1: HQueueError error),
   /** Like openBackup, but leaves out the messages of queues that are offline or cannot be written. They are offline in the copy. */

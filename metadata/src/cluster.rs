@@ -57,11 +57,14 @@ pub struct MemberRecord {
     /// The broker has begun to shut down, with a shared store only. It still accepts puts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopping: bool,
+    /// The databases that it has in `--outbox`. Brokers up to 0.1.5 do not report them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outboxes: Vec<String>,
 }
 
 impl MemberRecord {
     pub const fn new(broker: BrokerRecord, reaches_store: Option<bool>) -> Self {
-        Self { broker, reaches_store, stopping: false }
+        Self { broker, reaches_store, stopping: false, outboxes: Vec::new() }
     }
 }
 

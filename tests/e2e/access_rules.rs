@@ -25,6 +25,8 @@ const RULES: &[(&str, &str)] = &[
     ("owner root", "applyDefinition"),
     ("producer owner root", "publishNamed publishNamedMany cancelNamed cancelDelayedJobs"),
     ("consumer mailer billing owner root", "findNamed"),
+    ("producer consumer mailer billing owner root", "compareSchedule"),
+    ("root", "forgetOutboxes"),
     ("outsider monitor operator producer consumer mailer billing owner root", "reorderReplies openChannels"),
     (
         "outsider monitor operator producer consumer mailer billing owner root",

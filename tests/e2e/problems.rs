@@ -55,9 +55,9 @@ const OF_STORE: [(&str, &str); 7] = [
     ("storage", ""),
 ];
 const OF_CLUSTER: [(&str, &str); 2] = [("broken", "q"), ("broker_down", "")];
-/// `holdups.rs` provokes the first two, here and in `tests/postgres`. The conformance suite's `test_task_policies.py` provokes the third.
+/// `holdups.rs` and `tests/postgres` provoke the first three. The conformance suite's `test_task_policies.py` provokes the fourth.
 /// The last two describe a reply, so only a status has them.
-const ELSEWHERE: [&str; 5] = ["memory", "outbox", "task_expired", "incomplete", "other"];
+const ELSEWHERE: [&str; 6] = ["memory", "outbox", "no_relay", "task_expired", "incomplete", "other"];
 
 const MAIL: Task<()> = Task::new("mail");
 const EXPORT: Task<()> = Task::new("export");

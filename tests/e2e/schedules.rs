@@ -37,6 +37,30 @@ fn broker() -> Broker {
 }
 
 #[test]
+fn rules_are_compared_regardless_of_their_spelling() {
+    let broker = broker();
+    let compare = |cron: &str, zone: &str, every_ms| {
+        broker.gateway().compare_schedule("q".into(), "n".into(), "k".into(), cron.into(), zone.into(), every_ms).unwrap()
+    };
+    let store = |rule: &[&str]| {
+        broker.run(&[&["put", "q", "--topic", "t", "--name", "n", "--key", "k", "v"], rule].concat()).text();
+    };
+    assert_eq!(compare("@daily", "", 0), "");
+
+    store(&["--cron", "*/15 3 * * MON", "--time-zone", "Europe/Berlin"]);
+    assert_eq!(compare("0/15  3 * * mon", "europe/berlin", 0), "");
+    for (cron, zone, every_ms) in [("*/15 3 * * MON", "", 0), ("*/15 4 * * MON", "Europe/Berlin", 0), ("", "", 1000)] {
+        assert_eq!(compare(cron, zone, every_ms), "*/15 3 * * MON Europe/Berlin");
+    }
+
+    store(&["--every", "1h"]);
+    assert_eq!([compare("", "", 3_600_000), compare("", "", 1000), compare("@hourly", "", 0)], ["", "every 1h", "every 1h"]);
+
+    store(&["--delay", "1h"]);
+    assert_eq!(compare("", "", 3_600_000), "only once");
+}
+
+#[test]
 fn a_name_is_replaced_found_and_cancelled_over_http() {
     let broker = broker();
     let http = Http::new(&broker);

@@ -46,6 +46,7 @@ macro_rules! client_calls {
                 => Queue(if a.selector.key.is_some() { Consume } else { Monitor }, &a.queue_name);
             FindNamed(a: FindNamedArgs) -> named_puts.find
                 => if a.with_message { Queue(Consume, &a.queue_name) } else { ProduceOrConsume(&a.queue_name) };
+            CompareSchedule(a: CompareScheduleArgs) -> named_puts.compare_schedule => ProduceOrConsume(&a.queue_name);
 
             QueueStatus(a: QueueStatusArgs) -> status.queue [filtered] => Queue(Monitor, &a.queue_name);
             SubscriberStatus(a: SubscriberStatusArgs) -> status.subscriber [filtered] => Queue(Monitor, &a.queue_name);
@@ -176,6 +177,7 @@ macro_rules! client_calls {
             CloseBackup(_: CloseBackupArgs) -> backups.close => Cluster(Admin);
             SwitchBalancer(a: SwitchBalancerArgs) -> cluster.switch_balancer
                 => Cluster(Admin), audit if a.on { "on" } else { "off" };
+            ForgetOutboxes(_: ForgetOutboxesArgs) -> cluster.forget_outboxes => Cluster(Admin), audit "";
             DecommissionBroker(a: DecommissionBrokerArgs) -> cluster.decommission
                 => Cluster(Admin), audit format!("{}{}", shown(&a.broker), dry_run(a.dry_run));
         }

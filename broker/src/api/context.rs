@@ -9,6 +9,7 @@ use hqueue_storage::admin::StoreAdmin;
 use parking_lot::Mutex;
 
 use super::access::AccessControl;
+use super::known_outboxes::KnownOutboxes;
 use super::outbox_report::OutboxReports;
 use crate::catalog::QueueRegistry;
 use crate::cluster::Feature;
@@ -30,6 +31,8 @@ pub struct BrokerIdentity {
     pub data: PathBuf,
     /// What `identify` reports.
     pub cluster_id: String,
+    /// The databases in `--outbox`.
+    pub outboxes: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -42,6 +45,7 @@ pub struct Context {
     pub store: Arc<dyn StoreAdmin>,
     pub memory: Ledger,
     pub outboxes: Arc<OutboxReports>,
+    pub known_outboxes: KnownOutboxes,
     /// The problems that the latest inspection of the store has found. It is too slow to repeat for every scrape.
     pub inspected: Mutex<Vec<TProblem>>,
     pub checkpoints: Arc<CheckpointUpdater>,

@@ -117,6 +117,7 @@ impl Feature {
     pub const CANCEL: Self = Self::new("cancel", Release::V0_1_6);
     pub const RETRY: Self = Self::new("retry", Release::V0_1_6);
     pub const JOB_LIST: Self = Self::new("jobs --state", Release::V0_1_6);
+    pub const FORGET_OUTBOXES: Self = Self::new("outbox forget", Release::V0_1_6);
 
     const fn new(name: &'static str, since: Release) -> Self {
         Self { name, since }

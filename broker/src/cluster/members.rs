@@ -29,6 +29,7 @@ pub struct BrokerInfo {
     /// `None` if it does not say.
     pub reaches_store: Option<bool>,
     pub is_stopping: bool,
+    pub outboxes: Vec<String>,
 }
 
 /// The brokers that are there, by name.
@@ -227,11 +228,12 @@ impl Members {
             let node = watched.node(&paths::broker(&name)).await.map_err(|_| CoordinationError::Closed)?;
             let Some(node) = node else { continue };
             match MemberRecord::from_payload(&node.payload) {
-                Ok(MemberRecord { broker: record, reaches_store, stopping: is_stopping, .. }) => {
+                Ok(MemberRecord { broker: record, reaches_store, stopping: is_stopping, outboxes, .. }) => {
                     let presence = if record.starting { Presence::Starting } else { Presence::Serving };
                     let BrokerRecord { address, tls, version, .. } = record;
                     let session = node.owner_session;
-                    brokers.insert(name, BrokerInfo { address, session, presence, tls, version, reaches_store, is_stopping });
+                    let info = BrokerInfo { address, session, presence, tls, version, reaches_store, is_stopping, outboxes };
+                    brokers.insert(name, info);
                 }
                 Err(error) => tracing::warn!(broker = name, "the broker's znode cannot be read: {error}"),
             }

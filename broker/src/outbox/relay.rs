@@ -101,6 +101,10 @@ impl Relay {
         if !candidate.campaign(&session).await? {
             return Ok(());
         }
+        let database = &self.host.report.database;
+        if let Err(error) = self.host.broker.known_outboxes.remember(database).await {
+            tracing::warn!(database, "cannot record the outbox, so a start without --outbox would get no notice: {error}");
+        }
         if matches!(session.owner().await?, Owner::Unsupported) {
             self.host.report.warn_of_old_schema();
         }

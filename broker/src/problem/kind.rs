@@ -92,6 +92,7 @@ kinds! {
     Stuck "stuck" Warning,
     Other "other" Warning,
     DeadLetters "dead_letters" Warning,
+    NoRelay "no_relay" Notice,
     NearlyFull "nearly_full" Notice,
     LettersExpiring "letters_expiring" Notice,
     TaskSkipping "task_skipping" Notice,

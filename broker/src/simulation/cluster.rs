@@ -167,7 +167,13 @@ impl Broker {
         let user = User { host: Arc::clone(&host), sessions: Arc::clone(&book), ensemble: Arc::clone(&cluster.ensemble) };
         let marks = Arc::new(BrokerMarks::new(Arc::clone(&coordinator), name(number)));
         let store = Arc::new(Store::new(Arc::clone(&cluster.database), user, marks));
-        let identity = BrokerIdentity { name: name(number), address: address(number).to_string(), data: ".".into(), cluster_id };
+        let identity = BrokerIdentity {
+            name: name(number),
+            address: address(number).to_string(),
+            data: ".".into(),
+            cluster_id,
+            outboxes: Vec::new(),
+        };
         let (record, push) = (BrokerRecord::new(identity.address.clone(), Moment::now().0), cluster.switch.dial(&host));
         let applicant = Applicant {
             identity: &identity,

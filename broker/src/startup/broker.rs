@@ -31,7 +31,7 @@ use crate::cluster::SessionBook;
 use crate::http::{self, Guard, MetricsSource};
 use crate::lookups::Lookups;
 use crate::memory::{MemoryBudgets, Use};
-use crate::options::{Options, ProcessOptions};
+use crate::options::{Options, PostgresUrl, ProcessOptions};
 use crate::placement::Placement;
 use crate::subscription::FailureFile;
 use crate::tasks::TaskScope;
@@ -161,6 +161,16 @@ impl Broker {
     }
 }
 
+#[cfg(feature = "postgres")]
+fn outbox_name(url: &PostgresUrl) -> String {
+    hqueue_postgres::outbox::Source::new(url.clone()).name()
+}
+
+#[cfg(not(feature = "postgres"))]
+fn outbox_name(url: &PostgresUrl) -> String {
+    match *url {}
+}
+
 /// Opens the stores, joins the cluster if there is one, and begins to open the queues.
 async fn start_services(
     config: &Config,
@@ -178,6 +188,7 @@ async fn start_services(
         data: folder.path().to_owned(),
         // A copy of a standalone broker's data directory is another installation.
         cluster_id: if config.is_cluster() { cluster_id } else { uuid::Uuid::new_v4().to_string() },
+        outboxes: config.outboxes.iter().map(|outbox| outbox_name(&outbox.url)).collect(),
     };
     let record = BrokerRecord { tls: access.is_secured(), ..BrokerRecord::new(identity.address.clone(), Moment::now().0) };
     let coordinator = metadata.coordinator();

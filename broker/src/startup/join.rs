@@ -51,9 +51,10 @@ impl Applicant<'_> {
     }
 
     fn into_cluster(self, coordinator: &SharedCoordinator, is_shared: bool) -> Cluster {
-        let Self { identity: BrokerIdentity { name, address, cluster_id, .. }, record, is_address_given, book, dial, access } =
-            self;
-        let record = MemberRecord::new(BrokerRecord { starting: is_shared, ..record }, is_shared.then_some(true));
+        let Self { identity, record, is_address_given, book, dial, access } = self;
+        let BrokerIdentity { name, address, cluster_id, outboxes, .. } = identity;
+        let mut record = MemberRecord::new(BrokerRecord { starting: is_shared, ..record }, is_shared.then_some(true));
+        record.outboxes.clone_from(outboxes);
         let members =
             Arc::new(Members::new(Arc::clone(coordinator), Arc::clone(&book), cluster_id.clone(), name.clone(), record));
         let trust = Trust::new(Arc::clone(&members));

@@ -12,7 +12,7 @@ use hqueue_storage::expiry::GuardedClock;
 
 use super::listeners::Listeners;
 use super::secure_start::secure_server;
-use crate::api::{AccessControl, Api, BrokerIdentity, Context, Notifier};
+use crate::api::{AccessControl, Api, BrokerIdentity, Context, KnownOutboxes, Notifier};
 use crate::catalog::QueueRegistry;
 use crate::cluster::{ClockKeeper, Lease, retry_startup};
 use crate::dead_letters::{DeadLetters, Retries};
@@ -113,6 +113,7 @@ impl Services {
         let context = Arc::new(Context {
             identity,
             access,
+            known_outboxes: KnownOutboxes::watch(metadata.clone()),
             metadata,
             registry,
             router,

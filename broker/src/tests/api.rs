@@ -46,6 +46,7 @@ pub(super) async fn start_within(
         address: "localhost:1".to_owned(),
         data: ".".into(),
         cluster_id: "test".to_owned(),
+        outboxes: Vec::new(),
     };
     let (placement, push, scope) = (Placement::Standalone, Default::default(), TaskScope::current());
     let foundation =

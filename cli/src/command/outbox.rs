@@ -1,15 +1,23 @@
 //! `hqueue outbox`
 
+use std::io::Write;
+
 use clap::{Args, ValueEnum};
+use hqueue_protocol::rpc::{ForgetOutboxes, ForgetOutboxesArgs};
+use hqueue_protocol::text::escaped;
 
 use super::postgres_url::{self, ParsedUrl};
+use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output::print_json;
+use crate::stdout::stdout;
 
-/// Print the SQL of an outbox, or hand an outbox over to another cluster.
+/// Print the SQL of an outbox, hand an outbox over to another cluster, or forget it.
 ///
 /// `sql` prints the script that creates or upgrades the schema hqueue_outbox. Add it to the application's migrations, call
 /// hqueue_outbox.put(QUEUE, TOPIC, VALUE) in a transaction, and start a broker with --outbox URL. Only the first cluster that relays an
-/// outbox gets its messages, until `hand-over` names another.
+/// outbox gets its messages, until `hand-over` names another. `forget` clears the notices about outboxes that no running broker
+/// relays. It is the only action that connects to a broker.
 #[derive(Args, Debug)]
 pub(crate) struct Outbox {
     #[arg(value_enum)]
@@ -19,6 +27,8 @@ pub(crate) struct Outbox {
     url: Option<ParsedUrl>,
     /// For hand-over: the id of the new cluster, which its status shows.
     cluster: Option<String>,
+    #[command(flatten)]
+    connection: Connection,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -27,6 +37,8 @@ enum Action {
     Sql,
     /// Make another cluster relay the outbox, and wait until the former one has stopped.
     HandOver,
+    /// Clear the notices about outboxes that no running broker relays, and list them. Their rows stay.
+    Forget,
 }
 
 impl Outbox {
@@ -40,8 +52,23 @@ impl Outbox {
             (Action::HandOver, ..) => {
                 Err(Failure::usage("hand-over needs the URL of the database and the id of the new cluster"))
             }
+            (Action::Forget, None, _) => forget(&self.connection).await,
+            (Action::Forget, ..) => Err(Failure::usage("forget takes no arguments")),
         }
     }
+}
+
+async fn forget(connection: &Connection) -> Result<(), Failure> {
+    let admin = connection.open().await?.admin();
+    let forgotten = admin.call_if_supported::<ForgetOutboxes>(&ForgetOutboxesArgs {}).await?;
+    let forgotten = forgotten.ok_or_else(|| Failure::failed("the broker does not support outbox forget; upgrade it"))?;
+    if connection.is_json() {
+        return print_json(&serde_json::json!({ "forgotten": forgotten }));
+    }
+    for database in forgotten {
+        writeln!(stdout(), "{}", escaped(database.as_bytes()))?;
+    }
+    Ok(())
 }
 
 #[cfg(feature = "postgres")]

@@ -6723,7 +6723,7 @@ pub struct TAttempt {
   pub topic: Option<Vec<u8>>,
   /// The stack trace that the consumer sent. Only the newest failures keep theirs. It is left out for a caller that may not consume.
   pub trace: Option<String>,
-  /// The job id of the first message. A broker before 0.1.6 leaves it out.
+  /// The job id of the first message or, for a success, of the one that the query names. A broker before 0.1.6 leaves it out.
   pub job_i_d: Option<String>,
 }
 
@@ -13641,6 +13641,9 @@ pub trait THQueueServiceSyncClient {
   fn find_named(&mut self, queue_name: Text, name: String, key: Text, with_message: bool) -> thrift::Result<Vec<TDelayedPut>>;
   /// Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both.
   fn list_schedules(&mut self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
+  /// Compares a rule with that of the pending put with this name and key, regardless of spelling. Returns a description of the stored rule
+  /// if it differs, and otherwise an empty string. Empty and zero arguments count as absent. Brokers up to 0.1.5 do not have this method.
+  fn compare_schedule(&mut self, queue_name: Text, name: String, key: Text, cron: String, time_zone: String, every_ms: i64) -> thrift::Result<String>;
   /// What has become of a job for one subscriber. An empty subscriber selects the one with which the job has got least far, among those that
   /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
   /// INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
@@ -14594,6 +14597,33 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn compare_schedule(&mut self, queue_name: Text, name: String, key: Text, cron: String, time_zone: String, every_ms: i64) -> thrift::Result<String> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("compareSchedule", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceCompareScheduleArgs { queue_name, name, key, cron, time_zone, every_ms };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("compareSchedule", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceCompareScheduleResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
   fn get_job_status(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus> {
     (
       {
@@ -14737,6 +14767,9 @@ pub trait HQueueServiceSyncHandler {
   fn handle_find_named(&self, queue_name: Text, name: String, key: Text, with_message: bool) -> thrift::Result<Vec<TDelayedPut>>;
   /// Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both.
   fn handle_list_schedules(&self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
+  /// Compares a rule with that of the pending put with this name and key, regardless of spelling. Returns a description of the stored rule
+  /// if it differs, and otherwise an empty string. Empty and zero arguments count as absent. Brokers up to 0.1.5 do not have this method.
+  fn handle_compare_schedule(&self, queue_name: Text, name: String, key: Text, cron: String, time_zone: String, every_ms: i64) -> thrift::Result<String>;
   /// What has become of a job for one subscriber. An empty subscriber selects the one with which the job has got least far, among those that
   /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
   /// INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
@@ -14859,6 +14892,9 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_list_schedules(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_list_schedules(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_compare_schedule(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_compare_schedule(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_get_job_status(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_get_job_status(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -16911,6 +16947,66 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_compare_schedule<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceCompareScheduleArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_compare_schedule(args.queue_name, args.name, args.key, args.cron, args.time_zone, args.every_ms) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("compareSchedule", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceCompareScheduleResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceCompareScheduleResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("compareSchedule", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("compareSchedule", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("compareSchedule", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("compareSchedule", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
   pub fn process_get_job_status<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let args = HQueueServiceGetJobStatusArgs::read_from_in_protocol(i_prot)?;
     match handler.handle_get_job_status(args.queue_name, args.job_i_d, args.subscriber) {
@@ -17138,6 +17234,9 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "listSchedules" => {
         self.process_list_schedules(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "compareSchedule" => {
+        self.process_compare_schedule(message_ident.sequence_number, i_prot, o_prot)
       },
       "getJobStatus" => {
         self.process_get_job_status(message_ident.sequence_number, i_prot, o_prot)
@@ -21724,6 +21823,186 @@ impl HQueueServiceListSchedulesResult {
 }
 
 //
+// HQueueServiceCompareScheduleArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCompareScheduleArgs {
+  queue_name: Text,
+  name: String,
+  key: Text,
+  cron: String,
+  time_zone: String,
+  every_ms: i64,
+}
+
+impl HQueueServiceCompareScheduleArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCompareScheduleArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<Text> = None;
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<String> = None;
+    let mut f_6: Option<i64> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_string()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceCompareScheduleArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceCompareScheduleArgs.name", &f_2)?;
+    verify_required_field_exists("HQueueServiceCompareScheduleArgs.key", &f_3)?;
+    verify_required_field_exists("HQueueServiceCompareScheduleArgs.cron", &f_4)?;
+    verify_required_field_exists("HQueueServiceCompareScheduleArgs.time_zone", &f_5)?;
+    verify_required_field_exists("HQueueServiceCompareScheduleArgs.every_ms", &f_6)?;
+    let ret = HQueueServiceCompareScheduleArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      name: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      key: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      cron: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      time_zone: f_5.expect("auto-generated code should have checked for presence of required fields"),
+      every_ms: f_6.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("compareSchedule_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("name", TType::String, 2))?;
+    o_prot.write_string(&self.name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 3))?;
+    o_prot.write_bytes(&self.key)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("cron", TType::String, 4))?;
+    o_prot.write_string(&self.cron)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("timeZone", TType::String, 5))?;
+    o_prot.write_string(&self.time_zone)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("everyMs", TType::I64, 6))?;
+    o_prot.write_i64(self.every_ms)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceCompareScheduleResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCompareScheduleResult {
+  result_value: Option<String>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceCompareScheduleResult {
+  fn ok_or(self) -> thrift::Result<String> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceCompareSchedule"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCompareScheduleResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<String> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = i_prot.read_string()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceCompareScheduleResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceCompareScheduleResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::String, 0))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueServiceGetJobStatusArgs
 //
 
@@ -22067,6 +22346,8 @@ pub trait THQueueAdminServiceSyncClient {
   /// Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
   /// their ids keep rising. Returns those partitions. With dryRun nothing is changed.
   fn decommission_broker(&mut self, broker: String, dry_run: bool) -> thrift::Result<Vec<TLostPartitions>>;
+  /// Ends the notices about outboxes that no running broker relays, and returns their databases. No row is changed.
+  fn forget_outboxes(&mut self) -> thrift::Result<Vec<String>>;
   /// Begins a backup of a standalone broker with the log store. It is closed after two minutes without a call.
   fn open_backup(&mut self) -> thrift::Result<TBackup>;
   /// Like openBackup, but leaves out the messages of queues that are offline or cannot be written. They are offline in the copy.
@@ -22822,6 +23103,33 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       }
       verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
       let result = HQueueAdminServiceDecommissionBrokerResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn forget_outboxes(&mut self) -> thrift::Result<Vec<String>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("forgetOutboxes", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceForgetOutboxesArgs {  };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("forgetOutboxes", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceForgetOutboxesResult::read_from_in_protocol(self.i_prot_mut())?;
       self.i_prot_mut().read_message_end()?;
       result.ok_or()
     }
@@ -23904,6 +24212,8 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
   /// their ids keep rising. Returns those partitions. With dryRun nothing is changed.
   fn handle_decommission_broker(&self, broker: String, dry_run: bool) -> thrift::Result<Vec<TLostPartitions>>;
+  /// Ends the notices about outboxes that no running broker relays, and returns their databases. No row is changed.
+  fn handle_forget_outboxes(&self) -> thrift::Result<Vec<String>>;
   /// Begins a backup of a standalone broker with the log store. It is closed after two minutes without a call.
   fn handle_open_backup(&self) -> thrift::Result<TBackup>;
   /// Like openBackup, but leaves out the messages of queues that are offline or cannot be written. They are offline in the copy.
@@ -24072,6 +24382,9 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_decommission_broker(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_decommission_broker(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_forget_outboxes(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_forget_outboxes(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_open_backup(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_open_backup(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -25623,6 +25936,66 @@ impl THQueueAdminServiceProcessFunctions {
               )
             };
             let message_ident = TMessageIdentifier::new("decommissionBroker", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_forget_outboxes<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let _ = HQueueAdminServiceForgetOutboxesArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_forget_outboxes() {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("forgetOutboxes", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceForgetOutboxesResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceForgetOutboxesResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("forgetOutboxes", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("forgetOutboxes", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("forgetOutboxes", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("forgetOutboxes", TMessageType::Exception, incoming_sequence_number);
             o_prot.write_message_begin(&message_ident)?;
             thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
             o_prot.write_message_end()?;
@@ -27989,6 +28362,9 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       },
       "decommissionBroker" => {
         self.process_decommission_broker(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "forgetOutboxes" => {
+        self.process_forget_outboxes(message_ident.sequence_number, i_prot, o_prot)
       },
       "openBackup" => {
         self.process_open_backup(message_ident.sequence_number, i_prot, o_prot)
@@ -31134,6 +31510,129 @@ impl HQueueAdminServiceDecommissionBrokerResult {
 }
 
 //
+// HQueueAdminServiceForgetOutboxesArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceForgetOutboxesArgs {
+}
+
+impl HQueueAdminServiceForgetOutboxesArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceForgetOutboxesArgs> {
+    i_prot.read_struct_begin()?;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceForgetOutboxesArgs {};
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("forgetOutboxes_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceForgetOutboxesResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceForgetOutboxesResult {
+  result_value: Option<Vec<String>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceForgetOutboxesResult {
+  fn ok_or(self) -> thrift::Result<Vec<String>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceForgetOutboxes"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceForgetOutboxesResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<String>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_132 = i_prot.read_string()?;
+            val.push(list_elem_132);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceForgetOutboxesResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceForgetOutboxesResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueAdminServiceOpenBackupArgs
 //
 
@@ -31449,8 +31948,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_132 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_132);
+            let list_elem_133 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_133);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31710,8 +32209,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_133 = i_prot.read_string()?;
-            val.push(list_elem_133);
+            let list_elem_134 = i_prot.read_string()?;
+            val.push(list_elem_134);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -32331,8 +32830,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_134 = i_prot.read_i16()?;
-            val.push(list_elem_134);
+            let list_elem_135 = i_prot.read_i16()?;
+            val.push(list_elem_135);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -32800,8 +33299,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_135 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_135);
+            let list_elem_136 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_136);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -33135,8 +33634,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_136 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_136);
+            let list_elem_137 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_137);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -33221,8 +33720,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_137 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_137);
+            let list_elem_138 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_138);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -34160,8 +34659,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_138 = i_prot.read_i16()?;
-            val.push(list_elem_138);
+            let list_elem_139 = i_prot.read_i16()?;
+            val.push(list_elem_139);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -34489,8 +34988,8 @@ impl HQueueAdminServicePauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_139 = i_prot.read_bytes()?;
-            val.push(list_elem_139);
+            let list_elem_140 = i_prot.read_bytes()?;
+            val.push(list_elem_140);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -34625,8 +35124,8 @@ impl HQueueAdminServiceUnpauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_140 = i_prot.read_bytes()?;
-            val.push(list_elem_140);
+            let list_elem_141 = i_prot.read_bytes()?;
+            val.push(list_elem_141);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -39244,8 +39743,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_141 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_141);
+            let list_elem_142 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_142);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -39482,8 +39981,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_142 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_142);
+            let list_elem_143 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_143);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -39569,8 +40068,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_143 = i_prot.read_i16()?;
-            val.push(list_elem_143);
+            let list_elem_144 = i_prot.read_i16()?;
+            val.push(list_elem_144);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -39660,8 +40159,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_144 = i_prot.read_i16()?;
-            val.push(list_elem_144);
+            let list_elem_145 = i_prot.read_i16()?;
+            val.push(list_elem_145);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -39745,8 +40244,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_145 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_145);
+            let list_elem_146 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_146);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

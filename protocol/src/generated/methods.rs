@@ -37,6 +37,7 @@ methods! {
     CancelNamed = "cancelNamed" CancelNamedArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>) -> bool;
     FindNamed = "findNamed" FindNamedArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>, 4: with_message: bool) -> Vec<TDelayedPut>;
     ListSchedules = "listSchedules" ListSchedulesArgs(1: queue_name: Vec<u8>, 2: after_handle: String, 3: limit: i32) -> Vec<TDelayedPut>;
+    CompareSchedule = "compareSchedule" CompareScheduleArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>, 4: cron: String, 5: time_zone: String, 6: every_ms: i64) -> String;
     GetJobStatus = "getJobStatus" GetJobStatusArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobStatus;
     CancelJob = "cancelJob" CancelJobArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobChange;
     CreateQueue = "createQueue" CreateQueueArgs(1: spec: TQueueSpec) -> Vec<String>;
@@ -63,6 +64,7 @@ methods! {
     SwitchBalancer = "switchBalancer" SwitchBalancerArgs(1: on: bool) -> ();
     IsBalancerOn = "isBalancerOn" IsBalancerOnArgs() -> bool;
     DecommissionBroker = "decommissionBroker" DecommissionBrokerArgs(1: broker: String, 2: dry_run: bool) -> Vec<TLostPartitions>;
+    ForgetOutboxes = "forgetOutboxes" ForgetOutboxesArgs() -> Vec<String>;
     OpenBackup = "openBackup" OpenBackupArgs() -> TBackup;
     OpenPartialBackup = "openPartialBackup" OpenPartialBackupArgs() -> TPartialBackup;
     ReadBackup = "readBackup" ReadBackupArgs(1: id: i64) -> Vec<TBackupPart>;

@@ -205,6 +205,8 @@ same_bytes! {
         FindNamedArgs(queue_name: Text, name: String, key: Text, with_message: bool) -> Vec<TDelayedPut>;
     ListSchedules list_schedules handle_list_schedules
         ListSchedulesArgs(queue_name: Text, after_handle: String, limit: i32) -> Vec<TDelayedPut>;
+    CompareSchedule compare_schedule handle_compare_schedule
+        CompareScheduleArgs(queue_name: Text, name: String, key: Text, cron: String, time_zone: String, every_ms: i64) -> String;
     GetJobStatus get_job_status handle_get_job_status
         GetJobStatusArgs(queue_name: Text, job_id: String, subscriber: Text) -> TJobStatus;
     CancelJob cancel_job handle_cancel_job CancelJobArgs(queue_name: Text, job_id: String, subscriber: Text) -> TJobChange;
@@ -254,6 +256,7 @@ same_bytes! {
     IsBalancerOn is_balancer_on handle_is_balancer_on IsBalancerOnArgs() -> bool;
     DecommissionBroker decommission_broker handle_decommission_broker
         DecommissionBrokerArgs(broker: String, dry_run: bool) -> Vec<TLostPartitions>;
+    ForgetOutboxes forget_outboxes handle_forget_outboxes ForgetOutboxesArgs() -> Vec<String>;
     OpenBackup open_backup handle_open_backup OpenBackupArgs() -> TBackup;
     OpenPartialBackup open_partial_backup handle_open_partial_backup OpenPartialBackupArgs() -> TPartialBackup;
     ReadBackup read_backup handle_read_backup ReadBackupArgs(id: i64) -> Vec<TBackupPart>;

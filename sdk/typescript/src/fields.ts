@@ -822,6 +822,14 @@ export const LIST_SCHEDULES_ARGS_QUEUE_NAME = 1;
 export const LIST_SCHEDULES_ARGS_AFTER_HANDLE = 2;
 export const LIST_SCHEDULES_ARGS_LIMIT = 3;
 
+// The arguments of compareSchedule
+export const COMPARE_SCHEDULE_ARGS_QUEUE_NAME = 1;
+export const COMPARE_SCHEDULE_ARGS_NAME = 2;
+export const COMPARE_SCHEDULE_ARGS_KEY = 3;
+export const COMPARE_SCHEDULE_ARGS_CRON = 4;
+export const COMPARE_SCHEDULE_ARGS_TIME_ZONE = 5;
+export const COMPARE_SCHEDULE_ARGS_EVERY_MS = 6;
+
 // The arguments of getJobStatus
 export const GET_JOB_STATUS_ARGS_QUEUE_NAME = 1;
 export const GET_JOB_STATUS_ARGS_JOB_ID = 2;

@@ -5,6 +5,7 @@ mod blocked;
 mod commits;
 mod delayed;
 mod edits;
+mod forgotten;
 mod guide;
 mod history;
 mod memory;

@@ -1,4 +1,4 @@
-//! Cluster commands: moving partitions, switching the balancer and decommissioning brokers.
+//! Cluster commands: moving partitions, switching the balancer, decommissioning brokers and forgetting outboxes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use hqueue_protocol::generated::{TErrorCode, TLostPartitions};
 use hqueue_protocol::rpc;
 
 use crate::api::context::Context;
-use crate::api::{CONCURRENT_REQUESTS, RequestContext};
+use crate::api::{CONCURRENT_REQUESTS, RequestContext, known_outboxes};
 use crate::cluster::{Cluster, Feature};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
@@ -145,6 +145,10 @@ impl ClusterAdmin {
     pub async fn is_balancer_on(&self, _: RequestContext, _: rpc::IsBalancerOnArgs) -> Result<bool, Refusal> {
         self.shared_cluster("the balancer of this cluster cannot be switched")?;
         Ok(self.broker.metadata.is_balancer_on().await?)
+    }
+
+    pub async fn forget_outboxes(&self, _: RequestContext, _: rpc::ForgetOutboxesArgs) -> Result<Vec<String>, Refusal> {
+        known_outboxes::forget(&self.broker).await
     }
 
     fn shared_cluster(&self, consequence: &str) -> Result<&Cluster, Refusal> {

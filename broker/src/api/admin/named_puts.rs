@@ -1,12 +1,13 @@
-//! Finding and cancelling delayed puts by name, and listing schedules.
+//! Finding and cancelling delayed puts by name, and listing and comparing schedules.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hqueue_protocol::generated::{TDelayedPut, TMessage};
-use hqueue_protocol::rpc;
 use hqueue_protocol::stored::Naming;
-use hqueue_storage::delayed::PutName;
+use hqueue_protocol::{duration, rpc};
+use hqueue_storage::delayed::{PutName, Recurrence};
 
 use super::delayed::{DelayedAdmin, slice, wire_put};
 use crate::api::RequestContext;
@@ -35,6 +36,18 @@ impl NamedPuts {
 
     pub async fn cancel(&self, context: RequestContext, args: rpc::CancelNamedArgs) -> Result<bool, Refusal> {
         Ok(self.search(context, &args.queue_name, args.name, args.key, NameAction::Cancel).await?.is_some())
+    }
+
+    /// Describes the stored rule if it differs from the given one. Only a broker knows which spellings mean the same.
+    pub async fn compare_schedule(&self, context: RequestContext, args: rpc::CompareScheduleArgs) -> Result<String, Refusal> {
+        let rpc::CompareScheduleArgs { queue_name, name, key, cron, time_zone, every_ms } = args;
+        let mut naming = Naming::default();
+        naming.cron = Some(cron).filter(|cron| !cron.is_empty());
+        naming.time_zone = Some(time_zone).filter(|zone| !zone.is_empty());
+        naming.every_ms = Some(every_ms).filter(|ms| *ms != 0);
+        let given = Recurrence::of(&naming).map_err(Refusal::invalid)?;
+        let stored = self.search(context, &queue_name, name, key, NameAction::Find).await?;
+        Ok(stored.filter(|put| !has_rule(put, given.as_ref())).as_ref().map(describe_rule).unwrap_or_default())
     }
 
     /// Visits each partition that may have the name, until one has it.
@@ -86,6 +99,24 @@ impl NamedPuts {
         let rpc::ListSchedulesArgs { queue_name, after_handle, limit } = args.clone();
         let page = rpc::ListDelayedArgs { queue_name, after_handle, limit };
         self.delayed.page::<rpc::ListSchedules>(context, Listed::Schedules, &page, &args).await
+    }
+}
+
+fn has_rule(put: &TDelayedPut, rule: Option<&Recurrence>) -> bool {
+    match rule {
+        Some(Recurrence::Cron { expression, zone, .. }) => {
+            put.cron.as_ref() == Some(expression) && put.time_zone.as_ref() == Some(zone)
+        }
+        Some(Recurrence::Every { ms, .. }) => put.every_ms == Some(*ms),
+        _ => put.cron.is_none() && put.every_ms.is_none(),
+    }
+}
+
+fn describe_rule(put: &TDelayedPut) -> String {
+    match (&put.cron, put.every_ms) {
+        (Some(cron), _) => format!("{cron} {}", put.time_zone.as_deref().unwrap_or_default()),
+        (None, Some(ms)) => format!("every {}", duration::format(Duration::from_millis(ms.unsigned_abs()))),
+        (None, None) => "only once".to_owned(),
     }
 }
 

@@ -1041,6 +1041,16 @@ const (
 	ListSchedulesArgsLimit       = 3
 )
 
+// The arguments of compareSchedule
+const (
+	CompareScheduleArgsQueueName = 1
+	CompareScheduleArgsName      = 2
+	CompareScheduleArgsKey       = 3
+	CompareScheduleArgsCron      = 4
+	CompareScheduleArgsTimeZone  = 5
+	CompareScheduleArgsEveryMs   = 6
+)
+
 // The arguments of getJobStatus
 const (
 	GetJobStatusArgsQueueName  = 1

@@ -6,6 +6,7 @@ use hqueue_protocol::generated::TProblem;
 use hqueue_storage::store::StoredQueue;
 
 use crate::api::context::Context;
+use crate::api::known_outboxes;
 use crate::catalog::Loss;
 use crate::placement::Placement;
 use crate::problem::{Kind, Severity};
@@ -35,6 +36,12 @@ pub fn of_all_queues(context: &Context) -> Vec<TProblem> {
     }
     for text in context.outboxes.relay_warnings(name) {
         add(Kind::Outbox, text);
+    }
+    for database in known_outboxes::without_relay(context) {
+        let advice = "start a broker with --outbox or, if that outbox has moved or is no longer used, run: hqueue outbox forget";
+        all.push(
+            Kind::NoRelay.of_all_queues(format!("no running broker relays the outbox in {database}, so its rows wait: {advice}")),
+        );
     }
     all
 }

@@ -826,6 +826,14 @@ final class FieldIds {
   static final int LIST_SCHEDULES_ARGS_AFTER_HANDLE = 2;
   static final int LIST_SCHEDULES_ARGS_LIMIT = 3;
 
+  // The arguments of compareSchedule
+  static final int COMPARE_SCHEDULE_ARGS_QUEUE_NAME = 1;
+  static final int COMPARE_SCHEDULE_ARGS_NAME = 2;
+  static final int COMPARE_SCHEDULE_ARGS_KEY = 3;
+  static final int COMPARE_SCHEDULE_ARGS_CRON = 4;
+  static final int COMPARE_SCHEDULE_ARGS_TIME_ZONE = 5;
+  static final int COMPARE_SCHEDULE_ARGS_EVERY_MS = 6;
+
   // The arguments of getJobStatus
   static final int GET_JOB_STATUS_ARGS_QUEUE_NAME = 1;
   static final int GET_JOB_STATUS_ARGS_JOB_ID = 2;
