@@ -161,6 +161,17 @@ func (q *Queue) Schedules(ctx context.Context) iter.Seq2[Schedule, error] {
 	}
 }
 
+// compareSchedule describes the stored rule of a schedule for package tasks. It returns an empty string if that is the given one.
+func compareSchedule(ctx context.Context, q *Queue, schedule Put) (string, error) {
+	arguments := wire.Fields{}.String(wire.CompareScheduleArgsQueueName, q.name).
+		String(wire.CompareScheduleArgsName, schedule.Name).
+		String(wire.CompareScheduleArgsKey, schedule.Key).
+		String(wire.CompareScheduleArgsCron, schedule.Cron).
+		String(wire.CompareScheduleArgsTimeZone, schedule.TimeZone).
+		I64(wire.CompareScheduleArgsEveryMs, millisecondsOf(schedule.Every))
+	return request(ctx, q.client.calls, repeatable, "compareSchedule", arguments, wire.String)
+}
+
 // owners makes one try to read the address of each partition's owner.
 func (q *Queue) owners(ctx context.Context, via caller) ([]string, error) {
 	owners, err := invoke(ctx, via, "getQueueLocations", wire.Fields{}.String(wire.GetQueueLocationsArgsQueueName, q.name), wire.Strings)

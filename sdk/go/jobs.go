@@ -15,6 +15,7 @@ func init() {
 	bridge.StoreJobs = storeJobs
 	bridge.PutNamedMany = putNamedMany
 	bridge.CancelJob = cancelJob
+	bridge.CompareSchedule = compareSchedule
 	bridge.EnsureJobQueue = ensureJobQueue
 }
 

@@ -41,3 +41,24 @@ def test_a_missing_schedule_returns_and_a_stored_one_is_kept(broker: Broker, ser
     proxy.cut()
     wait("the reconnection", lambda: "nightly" in pending(broker))
     assert {name: row["every"] for name, row in pending(broker).items()} == {"altered": "2h", "nightly": "1h"}
+
+
+def test_a_worker_warns_once_about_a_different_rule_and_its_restart_restores_its_own(broker: Broker, serve: Serve, own: Own) -> None:
+    broker.create_queue("q")
+    proxy = own(Proxy(broker.address))
+    tasks = (f"altered,every={HOUR}", f"steady,every={HOUR}", f"witness,every={HOUR}")
+    worker = serve(proxy.url, *tasks).work()
+    wait("the schedules", lambda: len(pending(broker)) == 3)
+    # The last schedule shows when a check has ended.
+    for hours in (5, 7):
+        store(broker, "altered", hours=2)
+        store(broker, "steady")
+        store(broker, "witness", hours=hours)
+        proxy.cut()
+        wait("the check", lambda hours=hours: worker.logged("witness", "differs", f"every {hours}h"))
+    worker.finish()
+    assert len(worker.logged("altered", "differs", "every 2h")) == 1
+    assert not worker.logged("steady")
+    assert pending(broker)["altered"]["every"] == "2h"
+    serve(broker.url, *tasks).work()
+    wait("the rollback", lambda: pending(broker)["altered"]["every"] == "1h")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/bridge"
 )
 
 const (
@@ -20,18 +21,29 @@ const (
 	restoreEvery = 20 * time.Second
 )
 
+var compareSchedule = bridge.CompareSchedule.(func(context.Context, *hqueue.Queue, hqueue.Put) (string, error))
+
+// A comparison is what a worker knows about a stored schedule.
+type comparison struct {
+	// handle changes with every declaration and occurrence.
+	handle string
+	// difference is the stored rule if that differs from the code.
+	difference string
+}
+
 // A scheduler keeps the schedules in the code stored, during one call of Run.
 type scheduler struct {
 	registry *Registry
 	queue    *hqueue.Queue
 	// declared holds the tasks whose schedules it has stored at least once.
 	declared    map[string]bool
+	compared    map[string]comparison
 	isForbidden bool
 }
 
 // maintainSchedules declares the schedules, and restores missing ones at intervals and after each attach, since the queue may be new.
 func (r *Registry) maintainSchedules(ctx context.Context, queue *hqueue.Queue, attached <-chan struct{}) error {
-	s := scheduler{registry: r, queue: queue, declared: map[string]bool{}}
+	s := scheduler{registry: r, queue: queue, declared: map[string]bool{}, compared: map[string]comparison{}}
 	if !s.wait(ctx, attached) {
 		return nil
 	}
@@ -100,7 +112,24 @@ func (s *scheduler) declare(ctx context.Context, schedule hqueue.Put) error {
 	if schedule.KeepPending && !receipt.Duplicate {
 		s.registry.logger().Warn("hqueue: restored a missing schedule; to stop its task, use `hqueue pause --topic`", "task", schedule.Topic)
 	}
+	if receipt.Duplicate && receipt.Handle != s.compared[schedule.Topic].handle {
+		s.compare(ctx, schedule, receipt.Handle)
+	}
 	return nil
+}
+
+// compare warns once about each stored rule that differs. A broker before 0.1.6 cannot compare them.
+func (s *scheduler) compare(ctx context.Context, schedule hqueue.Put, handle string) {
+	stored, err := compareSchedule(ctx, s.queue, schedule)
+	if err != nil {
+		s.registry.logger().Debug("hqueue: cannot compare a schedule", "task", schedule.Topic, "error", err)
+		return
+	}
+	if stored != "" && stored != s.compared[schedule.Topic].difference {
+		const text = "hqueue: the stored schedule differs from the code; if this version should apply, restart one of its workers"
+		s.registry.logger().Warn(text, "task", schedule.Topic, "stored", stored)
+	}
+	s.compared[schedule.Topic] = comparison{handle: handle, difference: stored}
 }
 
 // reportStale deletes nothing, because a newer version of the code may be running beside this one.

@@ -1,8 +1,9 @@
-//! Declares a worker's schedules, and reports stored ones that its code no longer has.
+//! Declares a worker's schedules, and reports stored ones that its code no longer has or that differ from it.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
+use hqueue_protocol::rpc;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -46,30 +47,70 @@ pub(super) async fn declare(queue: &Queue, schedules: &[JobPut]) -> Result<Grant
     Ok(Grant::Allowed)
 }
 
+/// A schedule in the code, and what is known about the stored one.
+struct Kept {
+    put: JobPut,
+    /// Every declaration and occurrence changes the handle, so the rule behind this one needs no further comparison.
+    compared: Option<String>,
+    /// The stored rule if it differs from the code, and otherwise empty.
+    difference: String,
+}
+
+impl Kept {
+    /// Warns once about each stored rule that differs. A broker before 0.1.6 cannot compare them.
+    async fn compare(&mut self, admin: &Admin, queue: &str, handle: Option<String>) {
+        if handle == self.compared {
+            return;
+        }
+        let task = self.put.task;
+        let rule = self.put.publish.0.naming.clone().unwrap_or_default();
+        let args = rpc::CompareScheduleArgs {
+            queue_name: queue.into(),
+            name: task.to_owned(),
+            key: task.into(),
+            cron: rule.cron.unwrap_or_default(),
+            time_zone: rule.time_zone.unwrap_or_default(),
+            every_ms: rule.every_ms.unwrap_or_default(),
+        };
+        let stored = match admin.call_if_supported::<rpc::CompareSchedule>(&args).await {
+            Ok(stored) => stored.unwrap_or_default(),
+            Err(error) => return tracing::debug!(queue, task, reason = error.to_string(), "cannot compare a schedule"),
+        };
+        if !stored.is_empty() && stored != self.difference {
+            let advice = "if this version should apply, restart one of its workers";
+            tracing::warn!(queue, task, stored, "the stored schedule differs from the code; {advice}");
+        }
+        self.compared = handle;
+        self.difference = stored;
+    }
+}
+
 /// Declares missing schedules at intervals, and after each reconnection, because the queue may have been created again.
 /// Stored ones are kept, so that two versions of the code do not overwrite each other.
 pub(super) async fn restore(
+    admin: &Admin,
     queue: &Queue,
     schedules: Vec<JobPut>,
     mut grant: Grant,
     mut activations: watch::Receiver<()>,
 ) -> Result<Infallible, Error> {
-    let schedules: Vec<JobPut> = schedules.into_iter().map(JobPut::keeping_pending).collect();
+    let keep = |put: JobPut| Kept { put: put.keeping_pending(), compared: None, difference: String::new() };
+    let mut schedules: Vec<Kept> = schedules.into_iter().map(keep).collect();
     loop {
         tokio::select! {
             Ok(()) = activations.changed() => {}
             () = sleep(RESTORE_INTERVAL), if grant == Grant::Allowed && !schedules.is_empty() => {}
             else => return std::future::pending().await,
         }
-        grant = declare_again(queue, &schedules, grant).await;
+        grant = declare_again(admin, queue, &mut schedules, grant).await;
     }
 }
 
-async fn declare_again(queue: &Queue, schedules: &[JobPut], grant: Grant) -> Grant {
+async fn declare_again(admin: &Admin, queue: &Queue, schedules: &mut [Kept], grant: Grant) -> Grant {
     for schedule in schedules {
-        let task = schedule.task;
-        match Wait::new(queue.name()).run(|| schedule.send(queue)).await {
-            Ok(published) if published.duplicate => {}
+        let task = schedule.put.task;
+        match Wait::new(queue.name()).run(|| schedule.put.send(queue)).await {
+            Ok(published) if published.duplicate => schedule.compare(admin, queue.name(), published.handle).await,
             Ok(_) => tracing::warn!(queue = queue.name(), task, "restored a schedule that was missing"),
             Err(error) => {
                 if grant == Grant::Allowed {

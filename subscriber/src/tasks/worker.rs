@@ -158,7 +158,7 @@ impl Worker {
                 let activations = health.activations();
                 let grant = schedules::declare(&queue, &schedules).await?;
                 schedules::report_stale(&client.admin(), queue.name(), &handled, &enqueue_only, &schedules).await;
-                schedules::restore(&queue, schedules, grant, activations).await
+                schedules::restore(&client.admin(), &queue, schedules, grant, activations).await
             };
             let end_if_hung = async {
                 let Some(hung) = hung else { return std::future::pending().await };

@@ -13,5 +13,8 @@ var PutNamedMany any
 // CancelJob is the function cancelJob of package hqueue.
 var CancelJob any
 
+// CompareSchedule is the function compareSchedule of package hqueue.
+var CompareSchedule any
+
 // EnsureJobQueue is the function ensureJobQueue of package hqueue.
 var EnsureJobQueue any

@@ -161,5 +161,8 @@ func Bool(reply Reply) (bool, error) { return result(reply, (*decoder).bool) }
 // I32 decodes an i32.
 func I32(reply Reply) (int, error) { return result(reply, (*decoder).i32) }
 
+// String decodes a string.
+func String(reply Reply) (string, error) { return result(reply, (*decoder).string) }
+
 // Strings decodes a list of strings.
 func Strings(reply Reply) ([]string, error) { return results(reply, (*decoder).string) }

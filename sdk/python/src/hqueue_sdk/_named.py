@@ -77,12 +77,12 @@ def encode_naming(naming: Naming) -> bytes:
         _encode.number(_fields.NAMING_KEEP_PENDING, BOOL, naming.if_pending == "keep"),
         _encode.text(_fields.NAMING_CRON, "cron", naming.cron),
         _encode.text(_fields.NAMING_TIME_ZONE, "time_zone", naming.time_zone),
-        _encode.number(_fields.NAMING_EVERY_MS, I64, None if naming.every is None else _interval_ms(naming.every)),
+        _encode.number(_fields.NAMING_EVERY_MS, I64, None if naming.every is None else interval_ms(naming.every)),
     )
     return b"".join(fields)
 
 
-def _interval_ms(every: float | timedelta) -> int:
+def interval_ms(every: float | timedelta) -> int:
     """The broker checks the range, but would take zero for no interval."""
     seconds = every.total_seconds() if isinstance(every, timedelta) else every
     if not isinstance(seconds, int | float):

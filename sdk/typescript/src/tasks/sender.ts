@@ -7,13 +7,14 @@ import type { Data } from "../message";
 import type { CallOptions } from "../net/link";
 import { Layout } from "../producer/layout";
 import type { Session } from "../session";
-import { resultOf } from "../wire/framing";
+import { RESULT, resultOf } from "../wire/framing";
 import { Writer } from "../wire/writer";
 import { IdempotentCall } from "./idempotent";
 import { KeyOrder } from "./keys";
 import { Named } from "./named";
 import { Numbered } from "./numbered";
 import { isNamed, type Outgoing } from "./outgoing";
+import type { ScheduleOptions } from "./task";
 import type { TasksOptions } from "./tasks";
 
 export class Sender {
@@ -66,6 +67,18 @@ export class Sender {
       .data(F.CANCEL_JOB_ARGS_JOB_ID, jobId)
       .data(F.CANCEL_JOB_ARGS_SUBSCRIBER, subscriber);
     return resultOf(await this.#session.queries.call("cancelJob", args.finish(), true, options)).bool(F.JOB_CHANGE_APPLIED);
+  }
+
+  /** Describes the stored rule of a task's schedule. The result is empty if that is the given rule. */
+  async compareSchedule(task: string, { cron, timeZone, everyMs }: ScheduleOptions, options: CallOptions): Promise<string> {
+    const args = new Writer()
+      .data(F.COMPARE_SCHEDULE_ARGS_QUEUE_NAME, this.#layout.queue)
+      .data(F.COMPARE_SCHEDULE_ARGS_NAME, task)
+      .data(F.COMPARE_SCHEDULE_ARGS_KEY, task)
+      .data(F.COMPARE_SCHEDULE_ARGS_CRON, cron ?? "")
+      .data(F.COMPARE_SCHEDULE_ARGS_TIME_ZONE, timeZone ?? "")
+      .i64(F.COMPARE_SCHEDULE_ARGS_EVERY_MS, Math.ceil(everyMs ?? 0));
+    return (await this.#session.queries.call("compareSchedule", args.finish(), true, options)).text(RESULT) ?? "";
   }
 
   #store(jobs: readonly Outgoing[], timeoutMs: number, signal: AbortSignal | undefined, isBulk: boolean): Promise<unknown> {

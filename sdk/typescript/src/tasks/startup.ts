@@ -3,8 +3,9 @@
 import { describe, hasCode, HQueueError, isRefusal } from "../errors";
 import type { Log } from "../log";
 import type { Queue } from "../queue";
-import { abortable, backoffMs, now, sleep } from "../time";
+import { abortable, backoffMs, type Cancel, now, sleep, startTimer } from "../time";
 import type { Definition } from "./listener";
+import type { Sender } from "./sender";
 import type { ScheduleOptions } from "./task";
 
 /** How often a worker logs that it is still waiting. */
@@ -18,16 +19,20 @@ const RESTORE_MS = 20_000;
 
 export class Startup {
   readonly #queue: Queue;
+  readonly #sender: Sender;
   readonly #log: Log;
   readonly #signal: AbortSignal;
   /** The tasks whose schedules this worker has stored at least once. */
   readonly #declared = new Set<string>();
+  /** For each schedule, its handle when it was last compared, and its stored rule if that differed from the code. */
+  readonly #compared = new Map<string, { handle: string | undefined; difference: string }>();
   #isForbidden = false;
   #isCheckDue = false;
   #wake: (() => void) | undefined;
 
-  constructor(queue: Queue, log: Log, signal: AbortSignal) {
+  constructor(queue: Queue, sender: Sender, log: Log, signal: AbortSignal) {
     this.#queue = queue;
+    this.#sender = sender;
     this.#log = log;
     this.#signal = signal;
   }
@@ -83,12 +88,12 @@ export class Startup {
   }
 
   async #untilCheckIsDue(): Promise<void> {
-    let timer: NodeJS.Timeout | undefined;
+    let cancel: Cancel | undefined;
     const due = new Promise<void>((resolve) => {
       this.#wake = resolve;
-      if (this.#declared.size > 0) timer = setTimeout(resolve, RESTORE_MS);
+      if (this.#declared.size > 0) cancel = startTimer(RESTORE_MS, resolve);
     });
-    await abortable(due, this.#signal).finally(() => clearTimeout(timer));
+    await abortable(due, this.#signal).finally(() => cancel?.());
   }
 
   /** Replaces a stored schedule only the first time. Later, it may be that of a newer version of the code. */
@@ -100,6 +105,25 @@ export class Startup {
     if (ifPending === "keep" && !receipt.duplicate) {
       this.#log.write("warn", `restored the schedule of task ${name} in queue ${queue.name}. To stop it, use \`hqueue pause --topic\``);
     }
+    // Every declaration and occurrence changes the handle.
+    if (receipt.duplicate && receipt.handle !== this.#compared.get(name)?.handle) await this.#compare(name, schedule, receipt.handle);
+  }
+
+  /** Warns once about each stored rule that differs. */
+  async #compare(name: string, schedule: ScheduleOptions, handle: string | undefined): Promise<void> {
+    let difference: string;
+    try {
+      difference = await this.#sender.compareSchedule(name, schedule, { signal: this.#signal });
+    } catch (error) {
+      // A broker before 0.1.6 cannot compare them. The next check tries again.
+      if (error instanceof HQueueError) return;
+      throw error;
+    }
+    if (difference && difference !== this.#compared.get(name)?.difference) {
+      const problem = `the stored schedule of task ${name} in queue ${this.#queue.name} differs from the code, and has the rule ${difference}`;
+      this.#log.write("warn", `${problem}. If this version should apply, restart one of its workers`);
+    }
+    this.#compared.set(name, { handle, difference });
   }
 
   #noteForbidden(definitions: ReadonlyMap<string, Definition>): void {

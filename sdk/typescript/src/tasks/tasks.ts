@@ -244,7 +244,7 @@ export class Tasks {
     const { signal } = stop;
     const sender = this.#sender();
     const { queue } = this;
-    const startup = new Startup(queue, this.#log, signal);
+    const startup = new Startup(queue, sender, this.#log, signal);
     const handler = listener(this.#definitions, this.#options.around, this.#options.lossyArguments ?? false);
     this.#link = this.#newLink(startup);
     const { concurrency, drainTimeoutMs, stopOnHang } = options;

@@ -1,11 +1,11 @@
-"""Declares the schedules in the code, and reports the stored ones that the code no longer has."""
+"""Declares the schedules in the code, and reports the stored ones that the code no longer has or that differ from it."""
 
 import dataclasses
 import functools
 from collections import Counter
 from collections.abc import Container, Iterator
 
-from .. import _decode, _encode, _fields
+from .. import _decode, _encode, _fields, _named
 from .._errors import Error, ErrorCode, UnsupportedError, has_code
 from .._runtime import block_on
 from .._threads import logger
@@ -33,6 +33,9 @@ class Declarations:
         self._sender = sender
         self._schedules = schedules
         self._declared: set[str] = set()
+        self._compared: dict[str, str | None] = {}
+        """The handle of each schedule when it was last compared. Every declaration and occurrence changes that."""
+        self._differences: dict[str, str] = {}
         self._is_denied = False
 
     def declare(self) -> None:
@@ -51,7 +54,7 @@ class Declarations:
 
     def _put(self, put: Put, request: Request) -> None:
         """Only the first declaration replaces a stored schedule, so that two versions of the code do not keep overwriting each other."""
-        is_repeated = request.task in self._declared
+        is_repeated = self._worker.is_replacement or request.task in self._declared
         self._declared.add(request.task)
         if is_repeated:
             request = dataclasses.replace(request, if_pending="keep")
@@ -68,6 +71,36 @@ class Declarations:
         self._is_denied = False
         if is_repeated and not receipt.duplicate:
             logger.warning("restored the schedule of task %r, which was missing from queue %r", request.task, self._sender.name)
+        if receipt.duplicate and receipt.handle != self._compared.get(request.task):
+            self._compare(request, receipt.handle)
+
+    def _compare(self, request: Request, handle: str | None) -> None:
+        """Warns once about each stored rule that differs. A broker before 0.1.6 cannot compare them."""
+        try:
+            stored = _different_rule(self._sender, request)
+        except Error as error:
+            logger.debug("cannot compare the schedule of task %r: %s", request.task, error)
+            return
+        if stored and stored != self._differences.get(request.task):
+            text = "the stored schedule of task %r in queue %r differs from the code, and has the rule %s. %s"
+            logger.warning(text, request.task, self._sender.name, stored, "If this version should apply, restart one of its workers")
+        self._compared[request.task] = handle
+        self._differences[request.task] = stored
+
+
+def _different_rule(sender: Sender, request: Request) -> str:
+    """Describes the stored rule, unless it is that of the request."""
+    every_ms = 0 if request.every is None else _named.interval_ms(request.every)
+    arguments = (
+        _encode.string(_fields.COMPARE_SCHEDULE_ARGS_QUEUE_NAME, sender.name),
+        _encode.string(_fields.COMPARE_SCHEDULE_ARGS_NAME, request.task),
+        _encode.string(_fields.COMPARE_SCHEDULE_ARGS_KEY, request.task),
+        _encode.string(_fields.COMPARE_SCHEDULE_ARGS_CRON, request.cron or ""),
+        _encode.string(_fields.COMPARE_SCHEDULE_ARGS_TIME_ZONE, request.time_zone or ""),
+        _encode.number(_fields.COMPARE_SCHEDULE_ARGS_EVERY_MS, _encode.I64, every_ms),
+    )
+    stored: str = block_on(sender.client._brokers.call("compareSchedule", _decode.TEXT, *arguments))
+    return stored
 
 
 def report_stale(worker: Worker, sender: Sender, tasks: Container[str], unscheduled: Container[str]) -> None:

@@ -131,6 +131,18 @@ public final class JobSender {
         JobSender::readApplied);
   }
 
+  /** Describes the stored rule of a task's schedule. The result is empty if that is the given rule, whose absent parts are null. */
+  public String compareSchedule(String task, String cron, String timeZone, Duration every) throws HQueueException {
+    return queue.brokers.callAny("compareSchedule",
+        out -> out.string(FieldIds.COMPARE_SCHEDULE_ARGS_QUEUE_NAME, queue.name)
+            .string(FieldIds.COMPARE_SCHEDULE_ARGS_NAME, task)
+            .string(FieldIds.COMPARE_SCHEDULE_ARGS_KEY, task)
+            .string(FieldIds.COMPARE_SCHEDULE_ARGS_CRON, cron == null ? "" : cron)
+            .string(FieldIds.COMPARE_SCHEDULE_ARGS_TIME_ZONE, timeZone == null ? "" : timeZone)
+            .i64(FieldIds.COMPARE_SCHEDULE_ARGS_EVERY_MS, every == null ? 0 : every.toMillis()),
+        Decoder::string);
+  }
+
   private static boolean readApplied(Decoder in) throws TException {
     boolean isApplied = false;
     while (in.nextField()) {

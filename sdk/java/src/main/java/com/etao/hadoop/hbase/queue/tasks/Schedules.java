@@ -5,12 +5,16 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
+import com.etao.hadoop.hbase.queue.PutResult;
 import com.etao.hadoop.hbase.queue.Schedule;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Deque;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.function.BooleanSupplier;
@@ -31,6 +35,9 @@ final class Schedules {
   private final Set<String> scheduled = new TreeSet<>();
   private final List<Job> jobs = new ArrayList<>();
   private final Deque<Job> undeclared = new ArrayDeque<>();
+  /** The handle of each schedule when it was last compared. Every declaration and occurrence changes that. */
+  private final Map<String, String> compared = new HashMap<>();
+  private final Map<String, String> differences = new HashMap<>();
   private final Set<String> obsolete = new TreeSet<>();
   private boolean hasMoreObsolete;
   private Schedule lastListed;
@@ -77,14 +84,35 @@ final class Schedules {
   void restore() throws HQueueException {
     try {
       for (Job job : jobs) {
-        if (!tasks.queue.open().put(job.getMessage(), job.options.toPutOptions().setIfPending(IfPending.KEEP)).isDuplicate()) {
+        PutResult result = tasks.queue.open().put(job.getMessage(), job.options.toPutOptions().setIfPending(IfPending.KEEP));
+        if (!result.isDuplicate()) {
           WorkerLog.warn("the worker of " + tasks.queue.name + " has restored the missing schedule of task " + job.getTask());
+        } else if (!Objects.equals(result.getHandle(), compared.get(job.getTask()))) {
+          compare(job, result.getHandle());
         }
       }
       isDenied = false;
     } catch (HQueueException error) {
       noteDenialOrThrow(error);
     }
+  }
+
+  /** Warns once about each stored rule that differs. */
+  private void compare(Job job, String handle) {
+    String task = job.getTask();
+    String stored;
+    try {
+      stored = tasks.queue.sender().compareSchedule(task, job.options.cron, job.options.timeZone, job.options.every);
+    } catch (HQueueException ignored) {
+      // A broker before 0.1.6 cannot compare them. The next check tries again.
+      return;
+    }
+    if (!stored.isEmpty() && !stored.equals(differences.get(task))) {
+      WorkerLog.warn("the stored schedule of task " + task + " in queue " + tasks.queue.name + " differs from the code, and has the rule " + stored
+          + ". If this version should apply, restart one of its workers");
+    }
+    compared.put(task, handle);
+    differences.put(task, stored);
   }
 
   private void noteDenialOrThrow(HQueueException error) throws HQueueException {
