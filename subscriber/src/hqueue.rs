@@ -35,6 +35,8 @@ pub struct HQueue {
     client: RpcClient,
     /// For scans, which are long and would hold up others: replies of a connection come in the order of the calls.
     reader: RpcClient,
+    /// For the status calls and cancels of tasks. One that waits for another would hold up the puts behind it.
+    lookups: RpcClient,
     brokers: Brokers,
     pub(crate) callback: ErrorCallback,
     pub(crate) subscribers: Arc<Group>,
@@ -132,8 +134,10 @@ impl HQueue {
             Ok(connected) => connected?,
             Err(_) => return Err(Error::Unreachable(brokers.nobody())),
         };
+        let lookups = brokers.client();
+        lookups.replace_silent_connections();
         let (callback, subscribers, hub, sharing) = Default::default();
-        Ok(Self { client, reader: brokers.client(), brokers, callback, subscribers, limit: None, hub, sharing })
+        Ok(Self { client, reader: brokers.client(), lookups, brokers, callback, subscribers, limit: None, hub, sharing })
     }
 
     /// Calls `callback` when a producer drops messages and, at a limited rate, when a subscriber is disconnected or refused. This applies
@@ -172,6 +176,10 @@ impl HQueue {
 
     pub(crate) const fn reader(&self) -> &RpcClient {
         &self.reader
+    }
+
+    pub(crate) const fn lookups(&self) -> &RpcClient {
+        &self.lookups
     }
 
     /// With a second queue, replies may overtake each other, so that one queue cannot delay the other.

@@ -5,7 +5,8 @@
 
 use std::collections::HashMap;
 
-use hqueue_protocol::client::{Credentials, RpcClient};
+use bytes::Bytes;
+use hqueue_protocol::client::{ClientError, Credentials, RpcClient};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -32,7 +33,7 @@ struct Line {
 
 /// One call on a connection.
 #[derive(Debug)]
-pub struct Seat<'a> {
+struct Seat<'a> {
     lines: &'a Lines,
     index: usize,
     queue: Uuid,
@@ -44,8 +45,15 @@ impl Lines {
         Self { template, credentials, lines: Mutex::default() }
     }
 
+    pub async fn call(&self, queue: Uuid, method: &'static str, args: Bytes) -> Result<Bytes, ClientError> {
+        let (client, seat) = self.seat(queue);
+        let result = client.call_encoded(method, args).await;
+        seat.answered();
+        result
+    }
+
     /// Picks the connection for one call.
-    pub fn seat(&self, queue: Uuid) -> (RpcClient, Seat<'_>) {
+    fn seat(&self, queue: Uuid) -> (RpcClient, Seat<'_>) {
         let mut lines = self.lines.lock();
         let index = lines
             .iter()
@@ -72,7 +80,7 @@ impl Lines {
 }
 
 impl Seat<'_> {
-    pub fn answered(mut self) {
+    fn answered(mut self) {
         self.is_answered = true;
     }
 }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::lines::Lines;
 use super::members::Members;
+use super::pool::Pool;
 use super::trust::{Trust, is_wildcard};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,14 +30,28 @@ pub struct Peers {
     tls: Option<TlsConnector>,
     /// Whether a broker that does not announce TLS is called in plaintext.
     allow_plaintext: bool,
-    by_address: Mutex<HashMap<String, Clients>>,
+    by_address: Mutex<HashMap<String, Arc<Clients>>>,
 }
 
-#[derive(Clone, Debug)]
-struct Clients {
-    common: RpcClient,
-    lines: Arc<Lines>,
+/// The connections to one broker. Puts share theirs with no other call.
+#[derive(Debug)]
+pub struct Clients {
+    /// For the puts to local logs. The other clients are derived from it.
+    pub common: RpcClient,
+    /// For the puts to a shared store.
+    pub puts: Lines,
+    /// For other calls that have to keep their order.
+    pub ordered: Lines,
+    pub pool: Pool,
+    credentials: Credentials,
     uses_tls: bool,
+}
+
+impl Clients {
+    /// A client whose connection no other call uses.
+    pub fn dedicated(&self) -> RpcClient {
+        self.common.with_credentials(self.credentials.clone())
+    }
 }
 
 impl Peers {
@@ -45,25 +60,23 @@ impl Peers {
     }
 
     #[must_use]
-    pub fn client(&self, address: &str) -> RpcClient {
-        self.clients(address).common
-    }
-
-    #[must_use]
-    pub fn lines(&self, address: &str) -> Arc<Lines> {
-        self.clients(address).lines
-    }
-
-    fn clients(&self, address: &str) -> Clients {
+    pub fn clients(&self, address: &str) -> Arc<Clients> {
         let tls = self.connector(address);
         let mut known = self.by_address.lock();
         if let Some(clients) = known.get(address).filter(|clients| clients.uses_tls == tls.is_some()) {
-            return clients.clone();
+            return Arc::clone(clients);
         }
         let credentials = self.checked(tls);
         let common = client(address, &self.dial).with_large_replies(LARGE_REPLIES).with_credentials(credentials.clone());
-        let clients = Clients { lines: Arc::new(Lines::new(common.clone(), credentials)), common, uses_tls: tls.is_some() };
-        known.insert(address.to_owned(), clients.clone());
+        let clients = Arc::new(Clients {
+            puts: Lines::new(common.clone(), credentials.clone()),
+            ordered: Lines::new(common.clone(), credentials.clone()),
+            pool: Pool::new(address, common.clone(), credentials.clone()),
+            common,
+            credentials,
+            uses_tls: tls.is_some(),
+        });
+        known.insert(address.to_owned(), Arc::clone(&clients));
         clients
     }
 
@@ -84,7 +97,7 @@ impl Peers {
     /// Drops the clients of all other addresses. Their calls go on only while that broker responds.
     pub fn keep(&self, is_live: impl Fn(&str) -> bool) {
         for (_, clients) in self.by_address.lock().extract_if(|address, _| !is_live(address)) {
-            // The lines share this setting.
+            // The lines and the pool share this setting.
             clients.common.leave_silent_brokers(DEPARTED_SILENCE);
         }
     }

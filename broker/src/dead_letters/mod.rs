@@ -119,6 +119,7 @@ impl DeadLetters {
         let Some(owner) = self.router.owner(origin, letters, 0, Access::Write).await? else {
             return store::add_local(letters, messages).await;
         };
+        let owner = owner.in_order();
         let batch = RedeliverArgs { queue_name: letters.wire_name(), subscriber: Vec::new(), partition: 0, messages };
         if batch.messages.len() == 1 || owner.call_if_supported::<AddDeadLetters>(&batch).await?.is_none() {
             for letter in batch.messages {
@@ -138,7 +139,7 @@ impl DeadLetters {
             Location::Absent => Ok(()),
             Location::Local(letters) => store::remove_accepted(&letters, &accepted).await,
             Location::Remote(owner) => {
-                let answer = ask(&owner, accepted).await?;
+                let answer = ask(&owner.in_order(), accepted).await?;
                 answer.ok_or_else(|| Refusal::new(TErrorCode::WRONG_STATE, "their owner runs an older release"))
             }
         }

@@ -135,6 +135,10 @@ impl Service for Connection {
         self.gateway.overlaps(method)
     }
 
+    fn only_reads(&self, method: &[u8]) -> bool {
+        self.gateway.only_reads(method)
+    }
+
     fn waits(&self, method: &[u8]) -> bool {
         self.gateway.waits(method)
     }

@@ -74,6 +74,11 @@ impl Service for ThriftGateway {
             || is::<rpc::CommitFetched>(method)
     }
 
+    fn only_reads(&self, method: &[u8]) -> bool {
+        let (_, method) = split_origin(method);
+        is::<rpc::GetJobStatus>(method) || is::<rpc::FindNamed>(method)
+    }
+
     fn waits(&self, method: &[u8]) -> bool {
         is::<rpc::Fetch>(split_origin(method).1) || is::<rpc::Attach>(method)
     }

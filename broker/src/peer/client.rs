@@ -4,37 +4,67 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hqueue_protocol::client::{ClientError, Credentials, RpcClient};
+use hqueue_protocol::client::{ClientError, RpcClient};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::rpc::{Method, RpcError};
 use hqueue_protocol::wire::Protocol;
 use uuid::Uuid;
 
-use crate::cluster::{Lines, Peers};
+use crate::cluster::{Clients, Peers};
 use crate::refusal::Refusal;
+
+/// The same as for a put, and for the calls of a client.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn decode<M: Method>(broker: &str, body: &[u8]) -> Result<M::Success, ClientError> {
     let bad_reply = |error: RpcError| ClientError::BadReply { address: broker.to_owned(), reason: error.to_string() };
     Ok(M::decode_result(Protocol::Binary, body).map_err(bad_reply)??)
 }
 
-/// A connection to another broker. Calls use the `owner:` method names.
+/// Makes calls to another broker, with the `owner:` method names. By default they have no order, and none waits for another.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    client: RpcClient,
-    credentials: Credentials,
+    clients: Arc<Clients>,
     address: String,
-    /// Used instead of `client`, with the uid of the calls' queue.
-    lines: Option<(Arc<Lines>, Uuid)>,
+    /// The uid of the calls' queue. Its storage can hang, which must not delay the calls for other queues.
+    queue: Option<Uuid>,
+    path: Path,
+}
+
+/// The connections that a peer's calls use.
+#[derive(Clone, Debug)]
+enum Path {
+    /// With the timeout of a call.
+    Pool(Duration),
+    PutLines,
+    OrderedLines,
+    Single(RpcClient),
 }
 
 impl Peer {
-    pub(super) fn new(peers: &Peers, address: &str) -> Self {
-        Self { client: peers.client(address), credentials: peers.credentials(address), address: address.to_owned(), lines: None }
+    pub(super) fn new(peers: &Peers, address: &str, queue: Option<Uuid>) -> Self {
+        Self { clients: peers.clients(address), address: address.to_owned(), queue, path: Path::Pool(CALL_TIMEOUT) }
     }
 
-    pub(super) fn for_queue(peers: &Peers, address: &str, queue: Uuid) -> Self {
-        Self { lines: Some((peers.lines(address), queue)), ..Self::new(peers, address) }
+    /// Puts keep their order. In a shared store they can hang for one queue alone, so each queue then has its own connection.
+    pub(super) fn for_puts(self, is_store_shared: bool) -> Self {
+        let path = if is_store_shared { Path::PutLines } else { Path::Single(self.clients.common.clone()) };
+        Self { path, ..self }
+    }
+
+    /// The calls for one queue start in the order in which they are made. A slow one delays those behind it, but no put.
+    pub fn in_order(self) -> Self {
+        Self { path: Path::OrderedLines, ..self }
+    }
+
+    /// Like the default, with another timeout.
+    pub fn within(self, call_timeout: Duration) -> Self {
+        Self { path: Path::Pool(call_timeout), ..self }
+    }
+
+    /// A new connection, for calls that wait for a message or a subscriber. These would fill the pool, so the caller limits their number.
+    pub fn dedicated(&self, call_timeout: Duration) -> Self {
+        Self { path: Path::Single(self.clients.dedicated().with_call_timeout(call_timeout)), ..self.clone() }
     }
 
     async fn call_owner<M: Method>(&self, args: &M::Args) -> Result<M::Success, ClientError> {
@@ -42,12 +72,14 @@ impl Peer {
     }
 
     async fn send(&self, method: &'static str, args: Bytes) -> Result<Bytes, ClientError> {
-        let (client, seat) = self.lines.as_ref().map(|(lines, queue)| lines.seat(*queue)).unzip();
-        let result = client.as_ref().unwrap_or(&self.client).call_encoded(method, args).await;
-        if let Some(seat) = seat {
-            seat.answered();
+        let queue = self.queue.unwrap_or_default();
+        match &self.path {
+            // Boxed, so that it does not enlarge the future of every put.
+            Path::Pool(timeout) => Box::pin(self.clients.pool.call(self.queue, method, args, *timeout)).await,
+            Path::PutLines => self.clients.puts.call(queue, method, args).await,
+            Path::OrderedLines => self.clients.ordered.call(queue, method, args).await,
+            Path::Single(client) => client.call_encoded(method, args).await,
         }
-        result
     }
 
     pub async fn call<M: Method>(&self, args: &M::Args) -> Result<M::Success, PeerError> {
@@ -87,12 +119,6 @@ impl Peer {
 
     pub fn address(&self) -> &str {
         &self.address
-    }
-
-    /// A separate connection for a long poll, which would otherwise delay every reply on the shared one.
-    pub fn dedicated(&self, call_timeout: Duration) -> Self {
-        let client = self.client.with_credentials(self.credentials.clone()).with_call_timeout(call_timeout);
-        Self { client, lines: None, ..self.clone() }
     }
 }
 

@@ -13,7 +13,7 @@ use hqueue_protocol::wire::Protocol;
 
 use super::client::{Peer, PeerError, decode};
 use crate::catalog::{Queue, QueueRegistry};
-use crate::cluster::Lease;
+use crate::cluster::{Lease, Peers};
 pub use crate::origin::Origin;
 use crate::placement::Placement;
 use crate::refusal::Refusal;
@@ -202,14 +202,21 @@ impl Router {
     }
 
     pub fn peer(&self, address: &str) -> Result<Peer, Refusal> {
-        let cluster = self.placement.cluster().ok_or_else(|| Refusal::offline("there are no other brokers"))?;
-        Ok(Peer::new(&cluster.peers, address))
+        Ok(Peer::new(self.peers()?, address, None))
     }
 
     /// A peer for calls that use a queue's messages. In a shared store these can hang for one queue alone.
     pub fn peer_for(&self, queue: &Queue, address: &str) -> Result<Peer, Refusal> {
-        let Placement::Shared(cluster) = &self.placement else { return self.peer(address) };
-        Ok(Peer::for_queue(&cluster.peers, address, queue.uid))
+        Ok(Peer::new(self.peers()?, address, Some(queue.uid)))
+    }
+
+    /// A peer that keeps a queue's puts in order. No other call may use it, because the puts would wait for its reply.
+    pub fn peer_for_puts(&self, queue: &Queue, address: &str) -> Result<Peer, Refusal> {
+        Ok(self.peer_for(queue, address)?.for_puts(matches!(self.placement, Placement::Shared(_))))
+    }
+
+    fn peers(&self) -> Result<&Peers, Refusal> {
+        Ok(&self.placement.cluster().ok_or_else(|| Refusal::offline("there are no other brokers"))?.peers)
     }
 
     /// Calls every other live broker and returns each one's name and result.
@@ -234,10 +241,8 @@ impl Router {
             let Some(cluster) = self.placement.cluster() else { return Vec::new() };
             let (brokers, args) = (cluster.members.brokers(), &args);
             let calls = brokers.iter().filter(|(name, _)| *name != cluster.members.name()).map(|(name, info)| async move {
-                (
-                    name.clone(),
-                    cluster.peers.client(&info.address).with_call_timeout(timeout).call_encoded(method, args.clone()).await,
-                )
+                let clients = cluster.peers.clients(&info.address);
+                (name.clone(), clients.pool.call(None, method, args.clone(), timeout).await)
             });
             join_all(calls).await
         })

@@ -298,7 +298,13 @@ impl Connection {
             }
             self.is_broker |= request.head.is_forwarded();
             let order = match &request.head.method {
-                method if !self.service.overlaps(method) => Order::Exclusive,
+                method if !self.service.overlaps(method) => {
+                    if self.service.only_reads(method) {
+                        Order::Reading
+                    } else {
+                        Order::Exclusive
+                    }
+                }
                 method if self.watch.reorders() && !self.service.waits(method) => Order::None,
                 _ => Order::Overlapping,
             };

@@ -7,10 +7,15 @@ use super::request::Head;
 use super::service::{Hurry, Reply, ReplyFuture};
 use super::unordered::Unordered;
 
+/// Enough to hide the round trips to a database, and few enough that one connection cannot hold much memory with its reads.
+const MAX_READS: usize = 16;
+
 /// How a call relates to the others of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Exclusive,
+    /// Overlaps only with other reads.
+    Reading,
     Overlapping,
     None,
 }
@@ -21,8 +26,8 @@ pub(super) struct Pipeline {
     unordered: Unordered,
     /// Those of `calls` without a reply yet.
     waiting: usize,
-    /// The one that waits overlaps with nothing.
-    exclusive: bool,
+    /// The same for all calls that wait.
+    order: Order,
     /// Bytes of the arguments of waiting calls.
     bytes: usize,
     /// Waiting calls that may wait long, and were not told to hurry.
@@ -69,7 +74,7 @@ impl Pipeline {
             calls: VecDeque::new(),
             unordered: Unordered::default(),
             waiting: 0,
-            exclusive: false,
+            order: Order::Overlapping,
             bytes: 0,
             patient: 0,
             limits,
@@ -93,7 +98,8 @@ impl Pipeline {
             return self.calls.len() < self.limits.calls;
         }
         let fits = self.calls.len() < self.limits.calls && self.bytes.saturating_add(bytes) <= self.limits.bytes;
-        fits && order == Order::Overlapping && !self.exclusive
+        let overlaps = order == Order::Overlapping || (order == Order::Reading && self.waiting < MAX_READS);
+        fits && overlaps && order == self.order
     }
 
     /// `hurry`: of a call that may wait long.
@@ -103,7 +109,7 @@ impl Pipeline {
         }
         self.waiting += 1;
         self.patient += usize::from(hurry.is_patient());
-        self.exclusive = order == Order::Exclusive;
+        self.order = order;
         self.bytes += bytes;
         self.calls.push_back(Entry { head, bytes, hurry, state: State::Waiting(reply) });
     }
@@ -166,5 +172,30 @@ impl Pipeline {
             State::Ready(reply) => Some((call.head, reply)),
             State::Waiting(_) => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+
+    /// Which of an exclusive call, a read and an overlapping call may begin behind these unanswered ones.
+    fn may_follow(earlier: Order, count: usize) -> [bool; 3] {
+        let mut pipeline = Pipeline::new(Limits { calls: 64, bytes: 1024 });
+        for _ in 0..count {
+            let head = Head { method: "call".into(), sequence: 0, oneway: false };
+            pipeline.begin(head, earlier, 1, Hurry::default(), Box::pin(pending()));
+        }
+        [Order::Exclusive, Order::Reading, Order::Overlapping].map(|order| pipeline.may_begin(order, 1))
+    }
+
+    #[test]
+    fn a_limited_number_of_reads_overlap_with_each_other_and_with_nothing_else() {
+        assert_eq!(may_follow(Order::Reading, MAX_READS - 1), [false, true, false]);
+        assert_eq!(may_follow(Order::Reading, MAX_READS), [false, false, false]);
+        assert_eq!(may_follow(Order::Overlapping, 1), [false, false, true]);
+        assert_eq!(may_follow(Order::Exclusive, 1), [false, false, false]);
     }
 }

@@ -29,6 +29,13 @@ pub trait Service: Debug + Send + Sync + 'static {
     /// connection is made before its own is.
     fn overlaps(&self, method: &[u8]) -> bool;
 
+    /// Whether calls of a method that does not [overlap](Self::overlaps) change nothing. Consecutive calls of such methods run together.
+    /// They still wait for the earlier calls of other methods, and the later ones wait for them.
+    #[doc(hidden)]
+    fn only_reads(&self, _method: &[u8]) -> bool {
+        false
+    }
+
     /// May a call of this method wait long for something to happen? Such a call gets a [`Hurry`], and gives up waiting when it is told to.
     fn waits(&self, _method: &[u8]) -> bool {
         false

@@ -79,7 +79,7 @@ impl Connection {
 
     /// Connects before the call, so that running out of time here leaves no doubt about its effect.
     async fn admin(&self, attempt: Attempt) -> Result<Admin, Error> {
-        let client = attempt.prepare(self.queue()).await?.hqueue.client().with_patience(attempt.patience);
+        let client = attempt.prepare(self.queue()).await?.hqueue.lookups().with_patience(attempt.patience);
         attempt.prepare(async { Ok(client.local_address().await?) }).await?;
         Ok(Admin::new(client))
     }

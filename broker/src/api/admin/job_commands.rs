@@ -58,7 +58,7 @@ impl JobCommands {
         let partition = args.partition;
         self.broker.router.placement().require_of_running(Feature::RESUME_MESSAGE)?;
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-            return Ok(owner.dedicated(PEER_TIMEOUT).call::<rpc::ResumeMessage>(&args).await?);
+            return Ok(owner.within(PEER_TIMEOUT).call::<rpc::ResumeMessage>(&args).await?);
         }
         let subscriber = &*String::from_utf8_lossy(&args.subscriber);
         let place = Place { queue: &queue, subscriber, partition };

@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use hqueue_protocol::JobId;
-use hqueue_protocol::generated::TAttempt;
 use hqueue_protocol::id::MessageId;
 use tokio::time::sleep;
 
@@ -17,7 +16,7 @@ use crate::partition::{Found, look_up};
 use crate::peer::job_calls::{FindDelayedJobs, JobIds};
 use crate::peer::{Access, Route, Router, ask};
 use crate::refusal::Refusal;
-use crate::wire::{job_id, read_id};
+use crate::wire::job_id;
 
 /// Someone is waiting for the list that gets these ids.
 const READ_TIME: Duration = Duration::from_secs(1);
@@ -26,11 +25,10 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Each read holds a block of the log.
 const CONCURRENT_READS: usize = 4;
 
-/// Gives each attempt the job id of its first message.
-pub(super) async fn add_to_attempts(router: &Router, queue: &Queue, attempts: &mut [TAttempt]) {
-    let first_of = |attempt: &TAttempt| Some((attempt.partition?, read_id(attempt.first.as_ref()?).ok()?));
+/// The job id of each of these messages.
+pub(super) async fn of_messages(router: &Router, queue: &Queue, messages: &[(i16, MessageId)]) -> Vec<String> {
     let mut by_owner = BTreeMap::<Option<String>, BTreeSet<_>>::new();
-    for (partition, id) in attempts.iter().filter_map(first_of) {
+    for &(partition, id) in messages {
         let owner = match router.route(queue, partition, Access::Read) {
             Route::Local => None,
             Route::Remote(address) => Some(address),
@@ -40,16 +38,15 @@ pub(super) async fn add_to_attempts(router: &Router, queue: &Queue, attempts: &m
     }
     let find = |(owner, messages): (Option<String>, BTreeSet<_>)| async move {
         let Some(address) = owner else { return find_delayed(queue, messages).await.ok() };
-        let peer = router.peer(&address).ok()?.dedicated(PEER_TIMEOUT);
+        let peer = router.peer_for(queue, &address).ok()?.within(PEER_TIMEOUT);
         ask(&peer, FindDelayedJobs { queue: queue.name.to_string(), messages }).await.ok()?
     };
     let delayed: BTreeMap<_, _> = join_all(by_owner.into_iter().map(find)).await.into_iter().flatten().flatten().collect();
-    for attempt in attempts {
-        attempt.job_i_d = first_of(attempt).map(|(partition, id)| {
-            let handle = delayed.get(&(partition, id.timestamp, id.sequence)).cloned();
-            handle.unwrap_or_else(|| JobId::Stored { partition, id }.to_string())
-        });
-    }
+    let id_of = |&(partition, id): &(i16, MessageId)| {
+        let handle = delayed.get(&(partition, id.timestamp, id.sequence)).cloned();
+        handle.unwrap_or_else(|| JobId::Stored { partition, id }.to_string())
+    };
+    messages.iter().map(id_of).collect()
 }
 
 /// The ids of the delayed jobs among these messages of this broker's partitions.

@@ -150,7 +150,7 @@ impl Seeks {
     }
 
     async fn seek_at(&self, address: String, part: SeekPart) -> Result<(Vec<i16>, Skipped), Refusal> {
-        let owner = self.broker.router.peer(&address)?.dedicated(PEER_TIMEOUT);
+        let owner = self.broker.router.peer(&address)?.within(PEER_TIMEOUT);
         if let Some(answer) = ask(&owner, part.clone()).await? {
             return Ok(answer);
         }

@@ -156,7 +156,7 @@ impl SelectedJobs {
 
     async fn run_at(&self, owner: Option<String>, part: Plan) -> Result<Affected, Refusal> {
         let Some(address) = owner else { return self.run_local(part).await };
-        let peer = self.broker.router.peer(&address)?.dedicated(PEER_TIMEOUT);
+        let peer = self.broker.router.peer(&address)?.within(PEER_TIMEOUT);
         let Some(key) = part.lane_key else { return ask_owner(&peer, part.jobs).await };
         let CommandJobs { queue, subscriber, command, partitions, .. } = part.jobs;
         if command == JobCommand::Resume {

@@ -108,7 +108,7 @@ impl Reader {
             let queue = self.broker.registry.find(&args.queue_name).await?;
             if let Some(owner) = self.broker.router.owner(context.origin, &queue, args.partition, Access::Read).await? {
                 drop(slot);
-                let relay = Relay { owner: &owner, budget: &self.budget, tenant, interrupt };
+                let relay = Relay { owner: &owner.in_order(), budget: &self.budget, tenant, interrupt };
                 return relay.fetch(args, deadline).await.map(Messages::Relayed);
             }
             let selection = self.select(&queue, &args, &conditions, count).await?;
@@ -152,7 +152,7 @@ impl Reader {
         let (queue, partition) = (self.broker.registry.find(&args.queue_name).await?, args.partition);
         let next = read_id(&args.next_id)?;
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-            return Ok(owner.call::<rpc::Commit>(&args).await?);
+            return Ok(owner.in_order().call::<rpc::Commit>(&args).await?);
         }
         self.commit_local(&queue, &args.subscriber, partition, next, MessageId::MIN).await.map(drop)
     }
@@ -164,6 +164,7 @@ impl Reader {
         let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? else {
             return self.commit_local(&queue, &args.subscriber, partition, next, committed).await;
         };
+        let owner = owner.in_order();
         if let Some(is_applied) = owner.call_if_supported::<rpc::CommitFetched>(&args).await? {
             return Ok(is_applied);
         }

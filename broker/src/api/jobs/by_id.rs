@@ -93,7 +93,7 @@ impl JobChanges {
         let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
         let partition = job.partition();
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-            return ask_owner(&owner.dedicated(PEER_TIMEOUT), question).await;
+            return ask_owner(&owner.within(PEER_TIMEOUT), question).await;
         }
         let ChangeOwnedJob { subscriber, verb, denials, .. } = &question;
         let place = Place { queue: &queue, subscriber, partition };

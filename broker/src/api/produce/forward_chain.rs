@@ -64,7 +64,7 @@ fn owner_of(placer: &Placer, queue: &Queue, chain: &Chain) -> Option<(i16, Peer)
     }
     let partition = placer.pick(Origin::Client, queue, Some(first.put.requested?), &[]).ok()?;
     let Route::Remote(address) = placer.broker.router.put_route(queue, partition) else { return None };
-    Some((partition, placer.broker.router.peer_for(queue, &address).ok()?))
+    Some((partition, placer.broker.router.peer_for_puts(queue, &address).ok()?))
 }
 
 /// As many of the first puts as the owner writes at once. There are none if the first is larger than that.

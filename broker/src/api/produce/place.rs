@@ -427,7 +427,7 @@ impl Placer {
     }
 
     async fn forward(&self, queue: &Queue, put: &mut DeferredPut, address: &str) -> Result<TPublishResult, PeerError> {
-        let peer = self.broker.router.peer_for(queue, address)?;
+        let peer = self.broker.router.peer_for_puts(queue, address)?;
         let encoded = match &put.transport {
             Transport::Alone(encoded) => encoded.clone(),
             Transport::Together(_) if put.options.naming.is_some() && !self.owners_take_delayed_batches() => None,

@@ -46,7 +46,7 @@ impl DeadLetters {
             Location::Absent => return Ok(ChangedLetters::default()),
             Location::Local(letters) => letters,
             Location::Remote(owner) => {
-                let answer = ask(&owner.dedicated(PEER_TIMEOUT), question).await?;
+                let answer = ask(&owner.within(PEER_TIMEOUT), question).await?;
                 return answer.ok_or_else(|| {
                     Refusal::new(TErrorCode::WRONG_STATE, "the owner of the dead letters is too old: upgrade it")
                 });

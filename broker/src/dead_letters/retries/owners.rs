@@ -23,32 +23,32 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Owners<'a> {
     router: &'a Router,
     subscriber: &'a str,
-    /// Messages can be large, so they do not share the connections of forwarded puts.
-    peers: BTreeMap<String, Peer>,
 }
 
 impl<'a> Owners<'a> {
     pub const fn new(router: &'a Router, subscriber: &'a str) -> Self {
-        Self { router, subscriber, peers: BTreeMap::new() }
+        Self { router, subscriber }
     }
 
     /// Returns the progress of each offer. Those whose owners cannot be asked are untried.
-    pub async fn offer(&mut self, queue: &Queue, offers: Vec<OfferedAttempt>) -> Vec<(JobOrigin, Attempted)> {
+    pub async fn offer(&self, queue: &Queue, offers: Vec<OfferedAttempt>) -> Vec<(JobOrigin, Attempted)> {
         let mut answers = Vec::new();
         let mut by_owner = BTreeMap::<Option<String>, Vec<OfferedAttempt>>::new();
         for (partition, offers) in by_partition(offers, |offer| offer.partition) {
             match self.router.route(queue, partition, Access::Write) {
                 Route::Local => by_owner.entry(None).or_default().extend(offers),
-                Route::Remote(address) if self.connect(&address) => by_owner.entry(Some(address)).or_default().extend(offers),
-                _ => answers.extend(offers.iter().map(|offer| ((partition, offer.id), Attempted::Untried))),
+                Route::Remote(address) => by_owner.entry(Some(address)).or_default().extend(offers),
+                Route::Pending(_) | Route::Offline(_) => {
+                    answers.extend(offers.iter().map(|offer| ((partition, offer.id), Attempted::Untried)))
+                }
             }
         }
         let calls = by_owner.into_iter().map(|(address, offers)| {
             let origins: Vec<_> = offers.iter().map(|offer| (offer.partition, offer.id)).collect();
-            let peer = address.and_then(|address| self.peers.get(&address));
+            let peer = address.map(|address| self.router.peer_for(queue, &address)).transpose();
             let question = OfferRetries { offers, ..self.question(queue) };
             async move {
-                let progress = send(peer, queue, question).await.unwrap_or_default();
+                let progress = async { send(peer?, queue, question).await }.await.unwrap_or_default();
                 origins.into_iter().zip(progress.into_iter().chain(std::iter::repeat(Attempted::Untried)))
             }
         });
@@ -57,18 +57,18 @@ impl<'a> Owners<'a> {
     }
 
     /// Keeps the offers of these cancelled retries from starting.
-    pub async fn withdraw(&mut self, queue: &Queue, keys: Vec<Key>) -> Result<(), Refusal> {
+    pub async fn withdraw(&self, queue: &Queue, keys: Vec<Key>) -> Result<(), Refusal> {
         self.tell(queue, keys, |question| &mut question.withdrawn).await
     }
 
     /// Has the partitions store that these jobs are dead. Until then, a crash would make them unfinished again, and a retry that has
     /// succeeded or was cancelled would leave no letter to show that.
-    pub async fn confirm(&mut self, queue: &Queue, keys: Vec<Key>) -> Result<(), Refusal> {
+    pub async fn confirm(&self, queue: &Queue, keys: Vec<Key>) -> Result<(), Refusal> {
         self.tell(queue, keys, |question| &mut question.to_confirm).await
     }
 
     async fn tell(
-        &mut self,
+        &self,
         queue: &Queue,
         keys: Vec<Key>,
         list: fn(&mut OfferRetries) -> &mut IdsByPartition,
@@ -77,9 +77,7 @@ impl<'a> Owners<'a> {
             let owner = self.router.owner(Origin::Client, queue, partition, Access::Write).await?;
             let mut question = self.question(queue);
             list(&mut question).insert(partition, keys.iter().map(|key| (key.id.timestamp, key.id.sequence)).collect());
-            let peer = owner
-                .map(|owner| &*self.peers.entry(owner.address().to_owned()).or_insert_with(|| owner.dedicated(PEER_TIMEOUT)));
-            send(peer, queue, question).await?;
+            send(owner, queue, question).await?;
         }
         Ok(())
     }
@@ -94,21 +92,12 @@ impl<'a> Owners<'a> {
             to_confirm: BTreeMap::new(),
         }
     }
-
-    fn connect(&mut self, address: &str) -> bool {
-        if !self.peers.contains_key(address)
-            && let Ok(peer) = self.router.peer(address)
-        {
-            self.peers.insert(address.to_owned(), peer.dedicated(PEER_TIMEOUT));
-        }
-        self.peers.contains_key(address)
-    }
 }
 
 /// A broker that is too old answers nothing.
-async fn send(peer: Option<&Peer>, queue: &Queue, question: OfferRetries) -> Result<Vec<Attempted>, Refusal> {
+async fn send(peer: Option<Peer>, queue: &Queue, question: OfferRetries) -> Result<Vec<Attempted>, Refusal> {
     match peer {
-        Some(peer) => Ok(ask(peer, question).await?.unwrap_or_default()),
+        Some(peer) => Ok(ask(&peer.within(PEER_TIMEOUT), question).await?.unwrap_or_default()),
         None => offer_retries_local(queue, question).await,
     }
 }

@@ -61,25 +61,27 @@ fn cancels_and_retries_hold_with_parallel_keys() {
     simulate(seeds(1), async || cancel_and_retry(3).await);
 }
 
-fn assert_found(expected: rules::Violation, plant: fn()) {
+/// The first seed that fails must show one of these symptoms.
+fn assert_found(symptoms: &[rules::Violation], plant: fn()) {
     let log = find_failure(0..60, async || {
         plant();
         cancel_and_retry(1).await;
     });
-    assert!(log.contains(&format!("{expected:?}: ")), "{log}");
+    assert!(symptoms.iter().any(|symptom| log.contains(&format!("{symptom:?}: "))), "{log}");
 }
 
 #[test]
 fn a_planted_cancel_that_is_not_stored_is_found() {
-    assert_found(rules::Violation::StartedAfterCancel, || CANCELS_WITHOUT_STORING.set(true));
+    let symptoms = [rules::Violation::StartedAfterCancel, rules::Violation::NotShownAsCancelled];
+    assert_found(&symptoms, || CANCELS_WITHOUT_STORING.set(true));
 }
 
 #[test]
 fn a_planted_loss_of_pending_letters_is_found() {
-    assert_found(rules::Violation::LostRetry, || FORGETS_PENDING_LETTERS.set(true));
+    assert_found(&[rules::Violation::LostRetry], || FORGETS_PENDING_LETTERS.set(true));
 }
 
 #[test]
 fn a_planted_cancel_of_other_jobs_is_found() {
-    assert_found(rules::Violation::WrongEnding, || hqueue_delivery::CANCELS_NEIGHBOURS.set(true));
+    assert_found(&[rules::Violation::WrongEnding], || hqueue_delivery::CANCELS_NEIGHBOURS.set(true));
 }

@@ -183,9 +183,8 @@ impl Browser {
             let _memory = self.budget.reserve(Origin::Client, Tenant::anonymous(None, search.queue.as_bytes())).await?;
             return search.run(queue, search::SEARCH_TIME).await;
         };
-        // On the shared connection, a search would delay forwarded puts.
-        let mut reply =
-            self.broker.router.peer(&address)?.dedicated(PEER_TIMEOUT).call::<SearchMessages>(&JsonArgs(search)).await?;
+        let peer = self.broker.router.peer_for(queue, &address)?.within(PEER_TIMEOUT);
+        let mut reply = peer.call::<SearchMessages>(&JsonArgs(search)).await?;
         Ok((serde_json::from_slice(&reply.pop().unwrap_or_default()).map_err(Refusal::failed)?, reply))
     }
 }

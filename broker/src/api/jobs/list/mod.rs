@@ -205,8 +205,8 @@ impl JobList {
         }
         let mut sources = Vec::new();
         for (address, partitions) in by_owner {
-            match address.map(|address| router.peer(&address)).transpose() {
-                Ok(peer) => sources.push((peer.map(|peer| peer.dedicated(PEER_TIMEOUT)), Some(partitions))),
+            match address.map(|address| router.peer_for(page.queue, &address)).transpose() {
+                Ok(peer) => sources.push((peer.map(|peer| peer.within(PEER_TIMEOUT)), Some(partitions))),
                 Err(refusal) => page.warn(&refusal.message),
             }
         }
@@ -214,7 +214,7 @@ impl JobList {
             match self.broker.dead_letters.locate(Origin::Client, page.queue).await {
                 Ok(Location::Absent) => {}
                 Ok(Location::Local(_)) => sources.push((None, None)),
-                Ok(Location::Remote(peer)) => sources.push((Some(peer.dedicated(PEER_TIMEOUT)), None)),
+                Ok(Location::Remote(peer)) => sources.push((Some(peer.within(PEER_TIMEOUT)), None)),
                 Err(refusal) => page.warn(&refusal.message),
             }
         }
