@@ -64,7 +64,7 @@ pub struct Attempt {
     /// The stack trace that the consumer sent. Only the newest failures keep theirs.
     #[serde(skip_serializing_if = "Option::is_none")]
     trace: Option<String>,
-    /// The job id of the first message.
+    /// The job id of the first message or, for a success, of the one that the query names.
     job_id: String,
 }
 

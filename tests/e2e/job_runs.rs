@@ -152,6 +152,10 @@ fn the_successes_of_a_task_are_exactly_the_calls_that_carried_it() {
             assert_eq!(successes(&broker, task), carriers.map(|call| call[0].0.clone()).collect(), "{task}, {history}");
             assert_eq!(attempts(&broker, &["--task", task]), [] as [Value; 0]);
         }
+        for attempt in attempts(&broker, &["--task", "rare", "--outcome", "delivered"]) {
+            let id = text(&attempt["job_id"]).split_once('-').unwrap().1.replace('-', ":");
+            assert!(calls.iter().flatten().any(|message| *message == (id.clone(), "rare".to_owned())), "{attempt}");
+        }
         let mut inner = calls.iter().filter_map(|call| call.get(1..call.len() - 1)).flatten();
         let (id, _) = inner.find(|(_, topic)| topic == "rare").expect("a call has the task in its middle");
         assert_eq!(attempts(&broker, &["--id", id])[0]["topic"], "rare");

@@ -94,8 +94,9 @@ impl Attempts {
             self.retain_carriers(context, &args, id, &mut attempts).await;
         }
         let next = end_page(&mut attempts, limit).map(|cursor| cursor.to_string());
-        let mut attempts: Vec<_> = attempts.into_iter().map(|attempt| to_wire(queue.uid, attempt)).collect();
-        job_ids::add_to_attempts(&self.broker.router, &queue, &mut attempts).await;
+        let jobs: Vec<_> = attempts.iter().map(|call| (call.partition, call.found.unwrap_or(call.first).into())).collect();
+        let job_ids = job_ids::of_messages(&self.broker.router, &queue, &jobs).await;
+        let attempts: Vec<_> = attempts.into_iter().zip(job_ids).map(|(call, job)| to_wire(queue.uid, call, job)).collect();
         Ok(TAttempts::new(attempts, next.is_some(), warnings, next))
     }
 
@@ -214,7 +215,7 @@ fn filter(queue: &Queue, query: &TAttemptQuery) -> Result<AttemptFilter, Refusal
     Ok(filter)
 }
 
-fn to_wire(queue: Uuid, attempt: Attempt) -> TAttempt {
+fn to_wire(queue: Uuid, attempt: Attempt, job_id: String) -> TAttempt {
     let (partition, id) = (attempt.partition, attempt.first.into());
     let of_first = is_webhook(&attempt.endpoint).then(|| WebhookId::Message { queue, partition, id }.to_string());
     TAttempt {
@@ -233,6 +234,6 @@ fn to_wire(queue: Uuid, attempt: Attempt) -> TAttempt {
         redelivery: Some(attempt.is_redelivery),
         topic: attempt.topic.map(String::into_bytes),
         trace: attempt.trace,
-        job_i_d: None,
+        job_i_d: Some(job_id),
     }
 }

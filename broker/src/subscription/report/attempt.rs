@@ -98,6 +98,9 @@ pub struct Attempt {
     /// Of the first message. That of a success is not stored, but read from the log for each list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
+    /// The message that a search has found in a success. The topic and the job id are then its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found: Option<IdPair>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<String>,
     /// Its worker has left while it was running. The outcome is then `Busy`, because brokers up to 0.1.5 know no further variant.

@@ -220,6 +220,7 @@ impl Call {
             batch_id: details.batch_id.as_deref().map(str::to_owned),
             is_redelivery: self.is_redelivery,
             topic: details.topic.as_deref().map(str::to_owned),
+            found: None,
             trace: None,
             is_cut_off: self.is_cut_off(),
             ends_search: false,

@@ -25,8 +25,8 @@ pub(super) struct Carriers<'a> {
     traces: Option<Traces<'a>>,
     /// The first and the last id of each range that has been read.
     searched: BTreeMap<MessageId, MessageId>,
-    /// The end and the first message of each call that was found there.
-    calls: BTreeSet<(Moment, MessageId)>,
+    /// The end and the first message of each call that was found there, with a message of the topic.
+    calls: BTreeMap<(Moment, MessageId), MessageId>,
 }
 
 impl<'a> Carriers<'a> {
@@ -34,14 +34,15 @@ impl<'a> Carriers<'a> {
         let calls = &subscription.reporter().calls;
         let journal = queue.history.as_deref().filter(|_| calls.keeps_history());
         let traces = journal.map(|journal| Traces::new(journal, partition, calls.id()));
-        Self { queue, subscription, partition, topic, traces, searched: BTreeMap::new(), calls: BTreeSet::new() }
+        Self { queue, subscription, partition, topic, traces, searched: BTreeMap::new(), calls: BTreeMap::new() }
     }
 
-    pub(super) async fn contains(&mut self, attempt: &Attempt) -> Result<bool, Refusal> {
+    /// A message of the topic that this call has carried.
+    pub(super) async fn find_in(&mut self, attempt: &Attempt) -> Result<Option<MessageId>, Refusal> {
         let mut from = MessageId::from(attempt.first);
         let call = (Moment(attempt.ended_ms), from);
-        while !self.calls.contains(&call) {
-            let Some(unsearched) = self.next_unsearched(from, attempt.last.into()) else { return Ok(false) };
+        while !self.calls.contains_key(&call) {
+            let Some(unsearched) = self.next_unsearched(from, attempt.last.into()) else { return Ok(None) };
             let start = *unsearched.start();
             let (slices, read_to) = read_some(self.queue, self.partition, unsearched).await?;
             let messages = slices.iter().flat_map(StoredSlice::messages).flatten();
@@ -53,13 +54,13 @@ impl<'a> Carriers<'a> {
             } else {
                 // The call is one of the recent ones, which know their gaps.
                 let filter = self.subscription.filter();
-                if messages.any(|message| attempt.spans(message.id.into()) && filter.wants(&message)) {
-                    break;
+                if let Some(message) = messages.find(|message| attempt.spans(message.id.into()) && filter.wants(message)) {
+                    return Ok(Some(message.id));
                 }
             }
             from = read_to.successor();
         }
-        Ok(true)
+        Ok(self.calls.get(&call).copied())
     }
 
     fn next_unsearched(&self, mut from: MessageId, last: MessageId) -> Option<RangeInclusive<MessageId>> {

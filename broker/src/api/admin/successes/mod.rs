@@ -49,6 +49,7 @@ impl Successes<'_> {
         }
         for attempt in attempts.iter_mut().filter(|attempt| self.has(attempt)) {
             attempt.topic = topics.of(message_of(attempt)).map(str::to_owned);
+            attempt.found = self.filter.id;
         }
     }
 
@@ -86,14 +87,15 @@ impl Successes<'_> {
                     progress.found.push(attempt);
                     return Ok(());
                 }
-                let mut is_match = self.has(&attempt) && ends_of(&attempt).into_iter().any(|end| topics.of(end) == Some(topic));
-                if !is_match && self.has(&attempt) && attempt.messages > 2 && self.filter.id.is_none() {
+                let end = ends_of(&attempt).into_iter().find(|end| self.has(&attempt) && topics.of(*end) == Some(topic));
+                let mut found = end.map(|(_, id)| id);
+                if found.is_none() && self.has(&attempt) && attempt.messages > 2 && self.filter.id.is_none() {
                     let new = || Carriers::new(self.queue, self.subscription, attempt.partition, topic);
-                    is_match = carriers.entry(attempt.partition).or_insert_with(new).contains(&attempt).await?;
+                    found = carriers.entry(attempt.partition).or_insert_with(new).find_in(&attempt).await?;
                 }
                 progress.examined = Some(attempt.cursor());
-                if is_match {
-                    progress.found.push(Attempt { topic: Some(topic.to_owned()), ..attempt });
+                if let Some(id) = found {
+                    progress.found.push(Attempt { topic: Some(topic.to_owned()), found: Some(id.into()), ..attempt });
                 }
                 if progress.found.len() >= limit {
                     return Ok(());

@@ -59,12 +59,12 @@ impl<'a> Traces<'a> {
         Ok(traces.max_by_key(rank).map(|(trace, _)| trace))
     }
 
-    /// The end and the first message of each call that has delivered one of these messages.
-    pub async fn successes_of(&mut self, ids: &BTreeSet<MessageId>) -> Result<Vec<(Moment, MessageId)>, Refusal> {
+    /// The end and the first message of each call that has delivered one of these messages, and that one.
+    pub async fn successes_of(&mut self, ids: &BTreeSet<MessageId>) -> Result<Vec<((Moment, MessageId), MessageId)>, Refusal> {
         let success = |entry: &LogEntry| {
             let What::Call(call) = &entry.what else { return None };
-            let has_one = call.ids.iter().any(|run| ids.range(run.start()..).next().is_some_and(|id| id <= run.end()));
-            (call.is_delivered() && has_one).then_some((entry.at, call.first))
+            let id = call.ids.iter().find_map(|run| ids.range(run.start()..).next().filter(|id| *id <= run.end()).copied())?;
+            call.is_delivered().then_some(((entry.at, call.first), id))
         };
         let mut found: Vec<_> = self.unstored.iter().filter_map(success).collect();
         for place in ids.iter().map(|id| cell_of(*id).0).collect::<BTreeSet<_>>() {
