@@ -8,8 +8,6 @@ use hqueue_protocol::stored::{PutBatch, StoredMessage, StoredSlice};
 use hqueue_storage::store::IdRuns;
 use thrift::protocol::{TBinaryInputProtocol, TSerializable};
 
-use crate::wire::job_id;
-
 const HEADER: &str = "traceparent";
 
 fn is_off() -> bool {
@@ -55,7 +53,8 @@ pub fn pushed(queue: &str, subscriber: &str, endpoint: &str, slices: &[StoredSli
         if let Some(parent) = traceparent(&message) {
             let span = tracing::debug_span!("push", traceparent = parent, queue, subscriber);
             let _in = span.enter();
-            tracing::debug!(partition = message.partition, id = %message.id, endpoint, job_id = %job_id(&message), "pushed");
+            let job_id = JobId::of_message(message.partition, message.id, message.header(hqueue_storage::delayed::HEADER));
+            tracing::debug!(partition = message.partition, id = %message.id, endpoint, %job_id, "pushed");
         }
     }
 }

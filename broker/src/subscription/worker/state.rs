@@ -18,10 +18,10 @@ use super::progress::{self, ProgressState};
 use super::read::Reading;
 use super::schedule::Scheduling;
 use super::takeover::Takeover;
-use crate::subscription::Resolution;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
+use crate::subscription::letter::Resolution;
 use crate::subscription::report::InFlightCall;
 use crate::time::Moment;
 

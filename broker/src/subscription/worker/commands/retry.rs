@@ -9,7 +9,7 @@ use hqueue_protocol::stored::StoredMessage;
 use tokio::time::{Instant, timeout};
 
 use super::Commands;
-use crate::subscription::Resolution;
+use crate::subscription::letter::Resolution;
 use crate::subscription::report::{Mover, What};
 use crate::subscription::worker::progress::{self, keeper};
 use crate::subscription::worker::state::WorkerState;

@@ -25,7 +25,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::sync::{Mutex, oneshot};
 
 use self::replayed::ReplayedIds;
-use crate::subscription::Resolution;
+use crate::subscription::letter::Resolution;
 use crate::subscription::report::HeldTrace;
 
 /// Gets to know whether a letter was stored.

@@ -9,7 +9,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::{sleep, timeout};
 
 use super::replayed::{PAGE_IDS, ReplayedIds};
-use crate::subscription::Resolution;
+use crate::subscription::letter::Resolution;
 use crate::subscription::report::Reporter;
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
