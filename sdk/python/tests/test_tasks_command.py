@@ -189,6 +189,21 @@ def test_a_replacement_keeps_a_newer_schedule_but_a_new_command_does_not(start, 
     assert stored() == declared
 
 
+def test_a_schedule_that_is_defined_after_the_start_replaces_the_stored_one(start, broker, queue, tmp_path: Path) -> None:
+    plugin = """
+tasks.task(name="early", every=86400)(lambda: None)
+
+@tasks.task
+def load_plugin():
+    tasks.task(name="report", cron="0 4 * * *")(lambda: None)
+"""
+    (tmp_path / "shop.py").write_text(SHOP + plugin)
+    queue.put("report", "{}", name="report", key="report", cron="0 5 * * *")
+    assert start("shop:tasks").stdout.readline().startswith("Running")
+    queue.put("load_plugin", "{}")
+    wait(lambda: rows(broker, "delayed", "list", "q", "--task", "report")[0]["cron"] == "0 4 * * *")
+
+
 def test_a_process_is_replaced_after_max_jobs(start, said, queue):
     for _ in range(5):
         queue.put("alone", "", key="k")
@@ -207,10 +222,11 @@ wait_as_spare = Child._wait_as_spare
 async def announce(child):
     say("spare")
     await wait_as_spare(child)
-    if child._worker.is_replacement:
+    if child._worker.kept_schedules == {"q/report"}:
         say("keeps_schedules")
 
 Child._wait_as_spare = announce
+tasks.task(name="report", every=86400)(lambda: None)
 """
     (tmp_path / "shop.py").write_text(SHOP + announce)
     worker = start("shop:tasks", "--max-jobs", "2")

@@ -8,7 +8,7 @@ from collections import deque
 
 import pytest
 
-from hqueue_sdk.tasks._channel import EXIT_SECONDS, Order, Report
+from hqueue_sdk.tasks._channel import CANNOT_RUN, EXIT_SECONDS, Order, Report
 from hqueue_sdk.tasks._pool import LONGEST_PAUSE_SECONDS, LONGEST_START_SECONDS, SPARE_SECONDS, Ending, Pool, Step
 
 SEEDS = range(150 * int(os.environ.get("HQUEUE_TEST_SCALE", "1")))
@@ -155,7 +155,8 @@ class World:
             assert action is Step.START or self.port != "exclusive", "a spare cannot get its port"
             self.children[child_id] = Child(self, is_spare=action is Step.START_SPARE)
         elif action is Step.KILL:
-            assert self.signals and self.signals[-1] - self.signals[0] >= 1, "a healthy job is cut off"
+            is_forced = self.signals and self.signals[-1] - self.signals[0] >= 1
+            assert is_forced or (self.signals and self.children[child_id].is_spare), "a healthy job is cut off"
             del self.children[child_id]
             self.pool.on_exit(child_id, -9, self.now)
         else:
@@ -334,10 +335,17 @@ def test_a_spare_is_dismissed_when_the_jobs_stop_and_another_starts_when_they_re
     assert counting(preparing, 0, 1001, 50) == [(2, Step.START_SPARE)]
 
 
-def test_a_failed_spare_leaves_an_ordinary_replacement(preparing: Pool) -> None:
-    assert preparing.on_exit(1, 1, 16) is Ending.FAILED_TO_START
+@pytest.mark.parametrize("status", [1, CANNOT_RUN])
+def test_a_failed_spare_leaves_an_ordinary_replacement(preparing: Pool, status: int) -> None:
+    assert preparing.on_exit(1, status, 16) is Ending.FAILED_TO_START
     assert counting(preparing, 0, 24, 10) == []
     assert reporting(preparing, 0, 25, Report.DUE) == [(2, Step.START)]
+
+
+def test_a_stop_does_not_wait_for_the_import_of_a_spare(preparing: Pool) -> None:
+    preparing.on_signal(signal.SIGTERM, 16)
+    assert preparing.decide(16) == [(0, Order.STOP), (1, Order.STOP)]
+    assert preparing.decide(18) == [(1, Step.KILL)]
 
 
 def test_a_child_that_was_ended_is_replaced_by_a_new_import(preparing: Pool) -> None:

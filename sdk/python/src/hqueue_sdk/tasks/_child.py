@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import functools
 import itertools
+import json
 import logging
 import os
 import sys
@@ -49,6 +50,7 @@ class Child:
 
     def run(self, subscriptions: Sequence[Subscription]) -> None:
         self._unattached = len(subscriptions)
+        self._worker.on_declared = lambda names: _runtime.block_on(self._on_declared(names))
         _runtime.block_on(self._begin())
         try:
             self._worker.run([self._supervised(each) for each in subscriptions])
@@ -97,10 +99,12 @@ class Child:
             # The supervisor kills them after the exit. Doing it here would wake the jobs that are waiting for them.
             self._channel.send(Note.LEAVES, " ".join(_programs.programs_of(os.getpid())))
 
+    async def _on_declared(self, names: list[str]) -> None:
+        self._channel.send(Note.DECLARED, json.dumps(names))
+
     async def _on_attached(self, text: str) -> None:
         self._unattached -= 1
         if not self._unattached:
-            self._channel.send(Note.DECLARED)
             await self._report_ready()
         self._channel.send(Note.PRINT, text)
 
@@ -139,13 +143,13 @@ class Child:
             self._set_paused(True)
 
     def _read(self) -> None:
-        for word, _ in self._channel.receive():
+        for word, text in self._channel.receive():
             if word is Order.BEGIN:
                 self._may_attach.set()
             elif word is Order.PAUSE:
                 self._set_paused(True)
             elif word is Order.KEEP_SCHEDULES:
-                self._worker.is_replacement = True
+                self._worker.kept_schedules.update(json.loads(text))
             elif word is Order.RESUME:
                 _runtime.log(logging.WARNING, "worker process %d takes jobs again, because it cannot be replaced yet", os.getpid())
                 self._set_paused(False)

@@ -47,6 +47,8 @@ _RECHECK_PORT_SECONDS = 600
 """After a child has been due for this long, a replacement is tried despite its port, in case the earlier failure had another cause."""
 _FREE_PORT_SECONDS = 5
 """How long an idle child may take to exit while jobs wait for its port. That is enough for `atexit`, but a thread may never end."""
+_STOP_SPARE_SECONDS = 2
+"""A spare reads no order while it imports. It has no jobs, so a long import must not use up the time that a container has to stop."""
 SPARE_SECONDS = 2 * LONGEST_PAUSE_SECONDS
 """How early a spare may start, which suffices for a large application. If no limit has seemed near for as long, it frees its memory."""
 
@@ -174,7 +176,8 @@ class Pool:
         child = self._children.pop(child_id)
         if self._status is not None:
             return Ending.EXPECTED
-        if child.state is _State.STARTING or status == CANNOT_RUN:
+        is_spare = child.state in (_State.LOADING, _State.LOADED, _State.DISMISSED)
+        if child.state is _State.STARTING or (status == CANNOT_RUN and not is_spare):
             self._has_port_clashed |= self._count_ports() > 0
             self._start_backoff = min(2 * self._start_backoff or _RESTART_SECONDS, _LONGEST_RESTART_SECONDS)
             self._next_start = now + (_RESTART_SECONDS if child.had_rival else self._start_backoff)
@@ -186,7 +189,7 @@ class Pool:
             other.had_rival = True
         if child.state is _State.DISMISSED:
             return Ending.EXPECTED
-        if child.state in (_State.LOADING, _State.LOADED):
+        if is_spare:
             self._has_spare_failed = True
             return Ending.FAILED_TO_START
         if child.state is _State.RETIRING and (status == 0 or child.is_killed):
@@ -236,6 +239,8 @@ class Pool:
             self._retire(child, now)
 
     def _deadline(self, child: _Child) -> float:
+        if self._status is not None and child.state is _State.LOADING:
+            return min(self._kill_at, self._signalled_at + _STOP_SPARE_SECONDS)
         if self._status is not None:
             return self._kill_at
         # The first children replace nobody, and may take any time.

@@ -33,6 +33,7 @@ class Declarations:
         self._sender = sender
         self._schedules = schedules
         self._declared: set[str] = set()
+        self._unreported: list[str] = []
         self._compared: dict[str, str | None] = {}
         """The handle of each schedule when it was last compared. Every declaration and occurrence changes that."""
         self._differences: dict[str, str] = {}
@@ -41,6 +42,7 @@ class Declarations:
     def declare(self) -> None:
         for request in self._schedules.copy().values():
             self._put(self._sender.put, request)
+        self._report()
 
     def restore(self) -> None:
         for request in self._schedules.copy().values():
@@ -48,13 +50,20 @@ class Declarations:
                 self._put(self._sender.put_once, request)
             except Error as error:
                 logger.warning("cannot declare the schedule of task %r again: %s", request.task, error)
+        self._report()
+
+    def _report(self) -> None:
+        if self._unreported:
+            self._worker.on_declared(self._unreported)
+            self._unreported = []
 
     def restore_seconds(self) -> float | None:
         return _RESTORE_SECONDS if self._schedules and not self._is_denied else None
 
     def _put(self, put: Put, request: Request) -> None:
         """Only the first declaration replaces a stored schedule, so that two versions of the code do not keep overwriting each other."""
-        is_repeated = self._worker.is_replacement or request.task in self._declared
+        name = f"{self._sender.name}/{request.task}"
+        is_repeated = name in self._worker.kept_schedules or request.task in self._declared
         self._declared.add(request.task)
         if is_repeated:
             request = dataclasses.replace(request, if_pending="keep")
@@ -69,6 +78,8 @@ class Declarations:
             self._is_denied = True
             return
         self._is_denied = False
+        if not is_repeated:
+            self._unreported.append(name)
         if is_repeated and not receipt.duplicate:
             logger.warning("restored the schedule of task %r, which was missing from queue %r", request.task, self._sender.name)
         if receipt.duplicate and receipt.handle != self._compared.get(request.task):
