@@ -1103,7 +1103,7 @@ export interface components {
             error?: string | null;
             /** @description The first of the messages that the outcome applies to. */
             id: string;
-            /** @description The job id of the first message. */
+            /** @description The job id of the first message or, for a success, of the one that the query names. */
             job_id: string;
             last_id: string;
             /** Format: int32 */

@@ -60,6 +60,10 @@ public class Shop {
   /** Continues when standard input has ended and the SDK's shutdown hook is not running. */
   @GetMapping("/slow")
   String slow() throws IOException, InterruptedException {
+    // It may still be reconnecting after the broker's restart.
+    while (!bystander.getState().name().equals("ACTIVE")) {
+      Thread.sleep(10);
+    }
     System.out.println("the slow request has begun");
     System.in.readAllBytes();
     for (Thread thread : Thread.getAllStackTraces().keySet()) {
