@@ -17,8 +17,8 @@ use crate::values;
 
 /// List a subscriber's attempts, newest first.
 ///
-/// Each line is one call, with its first message, outcome, HTTP status, duration, endpoint, error and topic. The subscriber's --history option
-/// decides how long they are kept.
+/// Each line is one call, with its first message, outcome, HTTP status, duration, endpoint and error. --job-ids adds its topic. The
+/// subscriber's --history option decides how long they are kept.
 #[derive(Args, Debug)]
 pub(crate) struct Attempts {
     #[arg(value_parser = values::queue)]
@@ -61,6 +61,9 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        // Scripts take the rest of a line as its error, so the released forms of this command get no further column.
+        let finds_successes = self.topic.is_some() && self.outcomes.iter().any(|name| name.eq_ignore_ascii_case("delivered"));
+        let has_topics = self.id_flag.job_ids || finds_successes;
         let query = TAttemptQuery::new(
             self.outcomes,
             self.partition,
@@ -78,9 +81,10 @@ impl Attempts {
         } else if attempts.is_empty() {
             say(if found.next_cursor.is_some() { "no attempt was found so far" } else { "no recent attempt was found" });
         } else {
-            let details = [">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "ERROR", "TOPIC"];
-            let mut table = Table::new(&[&["TIME"], self.id_flag.titles(), &details].concat());
-            attempts.iter().for_each(|attempt| table.row(row(attempt.clone(), self.id_flag)));
+            let details = [">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "ERROR"];
+            let topic: &[&str] = if has_topics { &["TOPIC"] } else { &[] };
+            let mut table = Table::new(&[&["TIME"], self.id_flag.titles(), &details, topic].concat());
+            attempts.iter().for_each(|attempt| table.row(row(attempt.clone(), self.id_flag, has_topics)));
             table.write(&mut io::stdout().lock())?;
             if self.trace {
                 attempts.iter().try_for_each(|attempt| write_trace(&mut io::stdout().lock(), attempt))?;
@@ -109,7 +113,7 @@ fn write_trace(out: &mut impl Write, attempt: &TAttempt) -> io::Result<()> {
     write_stack_trace(out, trace)
 }
 
-fn row(attempt: TAttempt, id_flag: IdFlag) -> Vec<String> {
+fn row(attempt: TAttempt, id_flag: IdFlag, has_topic: bool) -> Vec<String> {
     let text = |text: Option<String>| sanitized(&text.unwrap_or_default(), MAX_ERROR_BYTES);
     let mut cells = vec![hqueue_json::rfc3339(attempt.time_ms.unwrap_or_default())];
     cells.extend(id_flag.cells(attempt.partition, attempt.first, attempt.job_i_d));
@@ -121,7 +125,7 @@ fn row(attempt: TAttempt, id_flag: IdFlag) -> Vec<String> {
         format!("{}ms", attempt.duration_ms.unwrap_or_default()),
         text(attempt.endpoint),
         text(attempt.error),
-        escaped(attempt.topic.as_deref().unwrap_or_default()).into_owned(),
     ]);
+    cells.extend(has_topic.then(|| escaped(attempt.topic.as_deref().unwrap_or_default()).into_owned()));
     cells
 }
