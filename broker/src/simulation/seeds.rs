@@ -87,8 +87,14 @@ pub fn simulate(seeds: impl IntoIterator<Item = u64>, scenario: impl AsyncFn()) 
 
 /// Runs a scenario with a planted fault, and returns the log of the first seed that fails.
 pub fn find_failure(seeds: Range<u64>, scenario: impl AsyncFn()) -> String {
+    find_symptom(seeds, "", scenario)
+}
+
+/// Like [`find_failure`], for a fault that has several effects. Passes over the failures whose log lacks `symptom`.
+pub fn find_symptom(seeds: Range<u64>, symptom: &str, scenario: impl AsyncFn()) -> String {
     let run = runner(scenario);
-    let (seed, log) = seeds.into_iter().find_map(|seed| Some((seed, run(seed).err()?))).expect("no seed finds the planted fault");
+    let mut failures = seeds.filter_map(|seed| Some((seed, run(seed).err()?)));
+    let (seed, log) = failures.find(|(_, log)| log.contains(symptom)).expect("no seed finds the planted fault");
     println!("{}: found by seed {seed}", test_name());
     log
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use self::job::Plan;
 use self::scene::Scene;
-use super::seeds::{find_failure, seeds, simulate};
+use super::seeds::{find_symptom, seeds, simulate};
 use super::world::host::millis;
 use crate::catalog::FORGETS_PENDING_LETTERS;
 use crate::subscription::CANCELS_WITHOUT_STORING;
@@ -61,27 +61,24 @@ fn cancels_and_retries_hold_with_parallel_keys() {
     simulate(seeds(1), async || cancel_and_retry(3).await);
 }
 
-/// The first seed that fails must show one of these symptoms.
-fn assert_found(symptoms: &[rules::Violation], plant: fn()) {
-    let log = find_failure(0..60, async || {
+fn assert_found(violation: rules::Violation, plant: fn()) {
+    find_symptom(0..60, &format!("{violation:?}: "), async || {
         plant();
         cancel_and_retry(1).await;
     });
-    assert!(symptoms.iter().any(|symptom| log.contains(&format!("{symptom:?}: "))), "{log}");
 }
 
 #[test]
 fn a_planted_cancel_that_is_not_stored_is_found() {
-    let symptoms = [rules::Violation::StartedAfterCancel, rules::Violation::NotShownAsCancelled];
-    assert_found(&symptoms, || CANCELS_WITHOUT_STORING.set(true));
+    assert_found(rules::Violation::StartedAfterCancel, || CANCELS_WITHOUT_STORING.set(true));
 }
 
 #[test]
 fn a_planted_loss_of_pending_letters_is_found() {
-    assert_found(&[rules::Violation::LostRetry], || FORGETS_PENDING_LETTERS.set(true));
+    assert_found(rules::Violation::LostRetry, || FORGETS_PENDING_LETTERS.set(true));
 }
 
 #[test]
 fn a_planted_cancel_of_other_jobs_is_found() {
-    assert_found(&[rules::Violation::WrongEnding], || hqueue_delivery::CANCELS_NEIGHBOURS.set(true));
+    assert_found(rules::Violation::WrongEnding, || hqueue_delivery::CANCELS_NEIGHBOURS.set(true));
 }
