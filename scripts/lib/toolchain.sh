@@ -26,3 +26,6 @@ use_rust() {
     return 1
   fi
 }
+
+# use_packaging_rust TARGET: the newest release for which conda-forge has the standard libraries of all three packaged platforms.
+use_packaging_rust() { use_rust 1.94.0 "$1"; }
