@@ -38,12 +38,12 @@ class Servers:
         self._redis_ports: dict[str, int] = {}
         self._postgres_port: int | None = None
 
-    def hqueue(self, name: str) -> str:
-        return self.broker(name, ["standalone"])
+    def hqueue(self, name: str, build: Path | None = None) -> str:
+        return self.broker(name, ["standalone"], build)
 
-    def hqueue_on_postgres(self, name: str) -> str:
+    def hqueue_on_postgres(self, name: str, build: Path | None = None) -> str:
         database = self.postgres(name)
-        url = self.broker(name, ["broker", "--postgres", database])
+        url = self.broker(name, ["broker", "--postgres", database], build)
         self.behind[url].extend(self.behind[database])
         return url
 
@@ -66,9 +66,10 @@ class Servers:
         self.behind[url] = [process for process in self._processes.started if process.name == name]
         return url
 
-    def broker(self, name: str, arguments: list[str]) -> str:
-        program = self._broker_program
-        self.versions["HQueue"] = version_of(program)
+    def broker(self, name: str, arguments: list[str], build: Path | None = None) -> str:
+        """`build` replaces the binary that is being measured."""
+        program = str(build or self._broker_program)
+        self.versions[program if build else "HQueue"] = version_of(program)
         address = f"127.0.0.1:{free_port()}"
         flags = ["--data", f"{name}-data", "--listen", address, "--http", "127.0.0.1:0", *self._broker_flags]
         broker = self._processes.start(f"{name}-broker", [program, *arguments, *flags])

@@ -49,6 +49,8 @@ class Fleet:
 class Shape(Case):
     title: str = ""
     fleet: Fleet = Fleet()
+    min_jobs_per_slot: int = MIN_JOBS_PER_SLOT
+    warm_up_jobs: int = WARM_UP_JOBS
     contender: type[Contender] = Contender
 
 
@@ -85,12 +87,12 @@ class SlowJobs(Contender):
         assert isinstance(case, Shape)
         if case.fleet.workers > 1:
             wait_for_line(self.clients.worker, "all workers are ready")
-        self.clients.wait_for(self.clients.fill(WARM_UP_JOBS, case.work_ms))
+        self.clients.wait_for(self.clients.fill(case.warm_up_jobs, case.work_ms))
 
     def measure(self, case: Case) -> Figures:
         # There is no wake-up, because its empty jobs would change the broker's estimate of how long a job takes.
         assert isinstance(case, Shape)
-        jobs_per_slot = max(MIN_JOBS_PER_SLOT, round(case.seconds * self._scale * 1000 / case.work_ms))
+        jobs_per_slot = max(case.min_jobs_per_slot, round(case.seconds * self._scale * 1000 / case.work_ms))
         numbers = self.clients.fill(case.fleet.slots * jobs_per_slot, case.work_ms)
         before = self._cpu_seconds()
         stored_us = time.monotonic_ns() // 1000

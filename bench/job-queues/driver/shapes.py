@@ -5,6 +5,7 @@ import json
 import os
 import sys
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 
 import tables
@@ -14,6 +15,7 @@ from paths import DATA, INSTALLED
 from processes import Processes
 from results import Results
 from rounds import Rounds
+from servers import Servers
 from shape_contenders import DelayedJobs, Fleet, Shape, SlowJobs
 from systems import HQUEUE, HQUEUE_ON_POSTGRES, SYNCED_REDIS, System, go, node
 from tables import Column
@@ -25,9 +27,10 @@ def slow_jobs(name: str, fleet: Fleet, work_ms: int) -> Shape:
     return Shape(name, fleet.figures, seconds=4, work_ms=work_ms, title=title, fleet=fleet, contender=SlowJobs)
 
 
-# The seconds are chosen so that three rounds of all shapes take about 6 minutes.
+# The seconds are chosen so that three rounds of all shapes but `cpu-10s` take about 6 minutes.
 BULK = Shape("ordinary", enqueue_rate, seconds=1, callers=1, max_batch=250)
 MANY_SLOTS = slow_jobs("slots", Fleet(slots_each=2000), work_ms=500)
+LARGE_FLEET = Fleet(workers=100, slots_each=16, tasks=50)
 SHAPES = [
     Shape("empty", end_to_end_rate, END_TO_END_EMPTY.seconds, title="Empty jobs, end to end"),
     replace(BULK, title="Bulk enqueues of ordinary jobs", pauses_worker=True),
@@ -35,7 +38,9 @@ SHAPES = [
     replace(BULK, name="one-key", title="Bulk enqueues of delayed jobs, all of one key", contender=DelayedJobs),
     replace(BULK, name="named", title="Bulk enqueues of delayed jobs, each with a name", contender=DelayedJobs),
     slow_jobs("cpu-50ms", Fleet(workers=200, slots_each=1, tasks=50), work_ms=50),
-    slow_jobs("cpu-400ms", Fleet(workers=100, slots_each=16, tasks=50), work_ms=400),
+    slow_jobs("cpu-400ms", LARGE_FLEET, work_ms=400),
+    # Three jobs per slot are the fewest that leave one between the first and the last.
+    replace(slow_jobs("cpu-10s", LARGE_FLEET, work_ms=10_000), min_jobs_per_slot=3, warm_up_jobs=LARGE_FLEET.slots),
     MANY_SLOTS,
 ]
 
@@ -66,6 +71,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser("bench/run shapes", description=__doc__, epilog=epilog)
     parser.add_argument("shapes", nargs="*", default=shapes, metavar="SHAPE", help=f"some of {', '.join(shapes)}; default: all")
     parser.add_argument("--systems", default=",".join(systems), metavar="LIST", help="default: %(default)s")
+    parser.add_argument("--other", type=Path, action="append", default=[], metavar="PATH", help="another build of hqueue; repeatable")
     parser.add_argument("--rounds", type=int, default=MIN_ROUNDS, metavar="N", help="default: %(default)s")
     parser.add_argument("--scale", type=float, default=1, metavar="FACTOR", help="make each measurement this many times as long")
     parser.add_argument("--no-install", action="store_true", help="use the programs and SDKs that the last run installed")
@@ -81,10 +87,24 @@ def parse_options() -> argparse.Namespace:
         parser.error(f"there is no directory {options.json.parent}")
     if RUST_WORKER and not os.access(RUST_WORKER, os.X_OK):
         parser.error(f"there is no Rust worker at {RUST_WORKER}")
+    for build in options.other:
+        if not (build.is_file() and os.access(build, os.X_OK)):
+            parser.error(f"there is no broker at {build}")
     return options
 
 
-def systems_of(shape: Shape, names: list[str]) -> list[System]:
+def with_other_builds(system: System, builds: list[Path]) -> list[System]:
+    if not system.store.is_hqueue:
+        return [system]
+    start = Servers.hqueue_on_postgres if system.store.is_on_postgres else Servers.hqueue
+    systems = [system]
+    for number, build in enumerate(builds, start=1):
+        store = replace(system.store, url=partial(start, build=build.resolve()))
+        systems.append(replace(system, name=f"{system.name}-other-{number}", title=f"{system.title}, {build}", store=store))
+    return systems
+
+
+def systems_of(shape: Shape, names: list[str], other_builds: list[Path]) -> list[System]:
     fleet = shape.fleet
     variables: dict[str, int | str] = {"SHAPE": shape.name, "WORKERS": fleet.workers, "CONCURRENCY": fleet.slots_each, "TASKS": fleet.tasks}
     systems = []
@@ -93,7 +113,7 @@ def systems_of(shape: Shape, names: list[str]) -> list[System]:
         if system.name in names and (program.language == "typescript" or shape == MANY_SLOTS):
             for name, value in variables.items():
                 program = program.with_variable(f"JOBS_{name}", value)
-            systems.append(replace(system, name=f"{shape.name}-{system.name}", program=program))
+            systems += with_other_builds(replace(system, name=f"{shape.name}-{system.name}", program=program), other_builds)
     return systems
 
 
@@ -122,7 +142,7 @@ def columns_of(shape: Shape) -> list[Column]:
 
 def markdown(shape: Shape, systems: list[System], results: Results) -> str:
     columns = columns_of(shape)
-    [peer] = systems_of(shape, [BULLMQ.name])
+    [peer] = systems_of(shape, [BULLMQ.name], [])
     rows = []
     for system in systems:
         first, *others = (tables.median_cell(results, system, column) for column in columns)
@@ -136,7 +156,8 @@ def markdown(shape: Shape, systems: list[System], results: Results) -> str:
 
 def main() -> int:
     options = parse_options()
-    plan = {shape: systems for shape in SHAPES if shape.name in options.shapes and (systems := systems_of(shape, options.systems))}
+    shapes = [shape for shape in SHAPES if shape.name in options.shapes]
+    plan = {shape: systems for shape in shapes if (systems := systems_of(shape, options.systems, options.other))}
     if not plan:
         sys.exit(f"Go and Rust take part only in the shape {MANY_SLOTS.name}")
     if not options.no_install:
