@@ -35,6 +35,8 @@ pub struct SubscriptionConfig {
     pub connections: Option<Connections>,
     #[serde(rename = "webhook-format", skip_serializing_if = "Option::is_none")]
     pub webhook_format: Option<WebhookFormat>,
+    #[serde(rename = "signature-prefix", skip_serializing_if = "Option::is_none")]
+    pub(crate) signature_prefix: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) destinations: Option<Destinations>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -150,6 +152,12 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn is_public_only(&self) -> bool {
         self.destinations == Some(Destinations::Public)
+    }
+
+    /// The prefix, in lower case, under which a webhook request repeats its id, timestamp and signature: the `signature-prefix` option.
+    #[must_use]
+    pub fn signature_prefix(&self) -> Option<&str> {
+        self.signature_prefix.as_deref()
     }
 
     /// The queue that gets the events about its outages: the `notify` option.

@@ -187,6 +187,9 @@ table! {
     "webhook-format" F: keywords!(webhook_format, "raw" => Some(WebhookFormat::Raw); "json" => Some(WebhookFormat::Json)),
         "Choose the body of a webhook request. With raw, it is the value of one message. With json, it is a batch, which takes \
          fewer requests, and the response applies to all of its messages.";
+    "signature-prefix" PREFIX: SIGNATURE_PREFIX,
+        "Repeat a webhook request's id, timestamp and signature under this prefix. With svix-, a receiver finds them in svix-id, \
+         svix-timestamp and svix-signature too. An empty prefix turns that off.";
     "destinations" WHAT: keywords!(destinations, "any" => Some(Destinations::Any); "public" => Some(Destinations::Public)),
         "Choose which addresses the broker may call. With public, it calls none on its own machine or in a private network, \
          whatever a name resolves to. Use that for URLs that customers choose.";
@@ -204,6 +207,23 @@ table! {
          message. With none, the state of a finished message soon becomes unknown. With auto, tasks, Celery and webhooks have \
          ttl, and other subscribers none.";
 }
+
+/// `hq-` is reserved, because `hq-id` has another meaning.
+const SIGNATURE_PREFIX: Values = Values {
+    wanted: "up to 64 letters, digits, underscores and hyphens that end with a hyphen and do not start with hq-",
+    keywords: &[],
+    set: |config, text| {
+        let prefix = trim(text).to_ascii_lowercase();
+        let is_name = prefix.len() <= 64 && prefix.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        config.signature_prefix = match prefix.as_str() {
+            "" => None,
+            _ if is_name && prefix.ends_with('-') && !prefix.starts_with("hq-") => Some(prefix),
+            _ => return None,
+        };
+        Some(())
+    },
+    get: |config| Some(config.signature_prefix.clone().unwrap_or_default()),
+};
 
 /// The empty name removes the option, because every keyword could be the name of a queue.
 const NOTIFY: Values = Values {
@@ -450,6 +470,7 @@ impl SubscriptionOptions {
             "concurrency-per-key",
             "keyless",
             "history",
+            "signature-prefix",
         ];
         let is_newer = newer.iter().any(|newer| is_keyword(name, newer));
         if is_newer || !config.texts().keys().any(|known| is_keyword(name, known)) {
@@ -542,6 +563,7 @@ mod tests {
     fn every_stored_field_has_a_row_that_reads_and_writes_it() {
         let config = SubscriptionConfig {
             webhook_format: Some(WebhookFormat::Raw),
+            signature_prefix: Some("svix-".to_owned()),
             destinations: Some(Destinations::Any),
             notify: Some("ops".to_owned()),
             notify_after_ms: Some(1000),
@@ -561,7 +583,7 @@ mod tests {
         assert_eq!(stored.as_object().unwrap().len(), OPTIONS.len());
         for OptionSpec { name, values, .. } in OPTIONS {
             let mut changed = config.clone();
-            let mut candidates = values.keywords.iter().rev().chain(&["2s", "9s", "7/m", "7", "2048"]);
+            let mut candidates = values.keywords.iter().rev().chain(&["2s", "9s", "7/m", "7", "2048", "x-"]);
             let text = candidates.find(|text| changed.set(name, text).is_ok()).unwrap();
             assert_eq!(changed.texts()[*name], *text);
             assert_ne!(serde_json::to_value(&changed).unwrap()[name], stored[name]);
@@ -592,6 +614,20 @@ mod tests {
         let by_hand = SubscriptionRecord::from_payload(br#"{"options":{"give-up-after":259200000}}"#).unwrap();
         assert_eq!(by_hand.options.give_up_after(), three_days);
         assert!(["0s", "5", "-1h", "3651d", "soon", ""].iter().all(|text| record.options.set("give-up-after", text).is_err()));
+    }
+
+    #[test]
+    fn a_signature_prefix_starts_a_header_name_and_can_be_removed() {
+        let mut record = SubscriptionRecord::default();
+        for (text, expected) in [(" Svix- ", Some("svix-")), ("x-my_app2-", Some("x-my_app2-")), ("", None)] {
+            record.options.set("signature-prefix", text).unwrap();
+            assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options.signature_prefix(), expected);
+        }
+        assert!(!String::from_utf8(record.to_payload()).unwrap().contains("signature-prefix"));
+        for text in ["svix", "HQ-", "a b-", "a:-", "a\r\nb-", "é-", &"-".repeat(65)] {
+            assert!(record.options.set("signature-prefix", text).is_err(), "{text}");
+        }
+        assert!(matches!(SubscriptionOptions::default().set("signature-prefix", "svix-"), Err(OptionError::Unknown(_))));
     }
 
     #[test]

@@ -51,6 +51,10 @@ impl WebhookUrl {
         let (credentials, host) =
             authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user.to_owned()), host));
         let url = Self { is_tls, credentials, host: host.to_owned(), path: format!("/{path}"), query };
+        let name = host.split(':').next().unwrap_or_default();
+        if !name.is_ascii() || name.contains('%') {
+            return Err(invalid("write an international host name in its ASCII form (Punycode), such as xn--bcher-kva.example"));
+        }
         if !trim(text).bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#')
             || url.target().parse::<PathAndQuery>().is_err()
         {
@@ -199,6 +203,23 @@ mod tests {
             let secrets = SecretsRecord { urls: vec![url.expose()], ..SecretsRecord::default() };
             assert_eq!(secrets.resolve(shown), Ok(url));
             assert!(secrets.resolve("https://***@other.test:8443/?***").is_err());
+        }
+    }
+
+    #[test]
+    fn only_an_international_host_is_told_to_use_punycode() {
+        for (rest, advice) in [
+            ("bücher.test/hook", "Punycode"),
+            ("u:p@b%C3%BCcher.test:8443", "Punycode"),
+            ("a.test/bücher", "percent-encode"),
+            ("jörg:p@a.test", "percent-encode"),
+            ("u:pä/ss@a.test", "percent-encode"),
+            ("u:p%20/ss@a.test", "percent-encode"),
+        ] {
+            assert!(WebhookUrl::parse(&format!("https://{rest}")).unwrap_err().contains(advice), "{rest}");
+        }
+        for host in ["xn--bcher-kva.test", "[fe80::1%eth0]:8443"] {
+            assert_eq!(WebhookUrl::parse(&format!("https://{host}/")).unwrap().host(), host);
         }
     }
 

@@ -149,7 +149,9 @@ fn the_second_release_blocks_only_what_is_newer() {
     for line in ["skip q s --task t --yes", "resume q s --task t", "jobs q s --key k", "delayed cancel q --task t --yes"] {
         run(&cluster.brokers[0], line).refused(1, &["by topic or key", "upgrade broker old"]);
     }
-    for (option, value) in [("concurrency-per-key", "2"), ("keyless", "parallel"), ("notify-on", "errors")] {
+    for (option, value) in
+        [("concurrency-per-key", "2"), ("keyless", "parallel"), ("notify-on", "errors"), ("signature-prefix", "svix-")]
+    {
         run(&cluster.brokers[0], &format!("set_subscriber q s --{option} {value}")).refused(1, &[option, "upgrade broker old"]);
     }
     let options = Some([("ordering".to_owned(), "key".to_owned())].into());

@@ -1,6 +1,7 @@
 //! Webhooks and their secrets in a cluster.
 
 use hqueue_tests::cluster::{SESSION, fresh_root, shared_zookeeper};
+use hqueue_tests::http::Http;
 use hqueue_tests::webhook::{Receiver, secret, status};
 use hqueue_tests::{Broker, Cluster, Meeting, PATIENCE, Setup, wait};
 
@@ -45,4 +46,17 @@ fn any_broker_lists_attempts_and_resends() {
     let mut cluster = Cluster::start(2);
     cluster.brokers[0].create("q", 2);
     hqueue_tests::attempts::list_and_repair_through_any_broker(&mut cluster.brokers);
+}
+
+#[test]
+fn a_broker_without_partitions_sends_a_test_event() {
+    let cluster = Cluster::start(2);
+    let receiver = Receiver::start(|_, _| status("204"));
+    cluster.brokers[0].create("q", 1);
+    cluster.brokers[0].subscribe("q", "s", &receiver.url(), &[]);
+    for broker in &cluster.brokers {
+        let result = Http::new(broker).post("queues/q/subscribers/s/test", r#"{"topic": "ping", "value": "hello"}"#);
+        assert_eq!(result["status"], 204);
+    }
+    assert_eq!(receiver.bodies(), ["hello", "hello"]);
 }

@@ -1,4 +1,4 @@
-//! The official `standardwebhooks` package verifies our requests, over HTTPS.
+//! The official `standardwebhooks` and `svix` packages verify our requests, over HTTPS.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -42,15 +42,19 @@ fn the_official_library_verifies_requests_to_trusted_receivers() {
     for value in ["Zoë\r\n".into(), (0..=255).collect(), vec![b'x'; 500_000]] {
         hqueue("put q --topic t --whole -", &value).text();
     }
-    for (receiver, format, secrets, error) in [
-        (&configured, "raw", secret(1), None),
-        (&configured, "json", secret(1), None),
-        (&system, "raw", format!("{}\n{}", secret(2), secret(1)), None),
-        (&configured, "raw", secret(2), Some("401")),
-        (&unknown, "raw", secret(1), Some("certificate")),
+    let svix = format!("{}svix", configured.url);
+    let rotating = format!("{}\n{}", secret(2), secret(1));
+    for (url, option, secrets, error) in [
+        (&configured.url, "--webhook-format raw", secret(1), None),
+        (&configured.url, "--webhook-format json", secret(1), None),
+        (&system.url, "--webhook-format raw", rotating.clone(), None),
+        (&configured.url, "--webhook-format raw", secret(2), Some("401")),
+        (&unknown.url, "--webhook-format raw", secret(1), Some("certificate")),
+        (&svix, "--signature-prefix svix-", rotating, None),
+        (&svix, "--signature-prefix svix-", secret(2), Some("401")),
+        (&svix, "--signature-prefix other-", secret(1), Some("401")),
     ] {
-        let add =
-            format!("add_subscriber q s --from earliest --secret-file - --webhook-format {format} --address {}", receiver.url);
+        let add = format!("add_subscriber q s --from earliest --secret-file - {option} --address {url}");
         hqueue(&add, secrets.as_bytes()).text();
         wait(&add, PATIENCE, || {
             let status = hqueue("status q --format json", b"").json()["subscriptions"][0].take();

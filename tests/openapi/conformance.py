@@ -41,6 +41,7 @@ VALID_BODIES = {
     "add_subscriber": {"name": ""},
     "update_subscriber": {"topics": ["t"]},
     "seek": {"position": "earliest"},
+    "send_test_event": MESSAGE,
     "skip": {"partition": 0},
     "pause_topics": {"topics": ["paused"]},
     "unpause_topics": {"topics": ["paused"]},

@@ -20,8 +20,9 @@ use crate::peer::Origin;
 use crate::peer::Router;
 use crate::peer::job_calls::{ChangeLetters, ChangedLetters, LetterChange};
 use crate::refusal::Refusal;
-use crate::subscription::CheckpointUpdater;
+use crate::subscription::{CheckpointUpdater, Transports};
 use crate::tasks::TaskScope;
+use crate::webhook::ProxyClient;
 
 /// This broker's name, advertised address and data directory.
 #[derive(Debug)]
@@ -49,8 +50,12 @@ pub struct Context {
     /// The problems that the latest inspection of the store has found. It is too slow to repeat for every scrape.
     pub inspected: Mutex<Vec<TProblem>>,
     pub checkpoints: Arc<CheckpointUpdater>,
+    /// How deliveries reach their endpoints.
+    pub transports: Arc<dyn Transports>,
     /// The broker was started with `--hold-delivery`.
     pub hold_delivery: bool,
+    /// Its `--webhook-proxy`.
+    pub proxy: Option<Arc<ProxyClient>>,
     pub scope: TaskScope,
     pub dead_letters: DeadLetters,
     /// The memory of redrives and retries.

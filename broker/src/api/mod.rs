@@ -61,6 +61,8 @@ use self::admin::seek::Seeks;
 use self::admin::selected_jobs::SelectedJobs;
 use self::admin::subscriber_endpoints::SubscriberEndpoints;
 use self::admin::subscriptions::SubscriptionAdmin;
+use self::admin::test_events::TestEvents;
+pub use self::admin::test_events::{TestEventArgs, TestResult};
 pub(crate) use self::calls::client_calls;
 use self::consume::browse::Browser;
 pub use self::consume::browse::{BrowseQuery, Browsed};
@@ -132,6 +134,7 @@ pub struct Api {
     attachments: Attachments,
     messages: Arc<MessageAdmin>,
     attempts: Attempts,
+    test_events: TestEvents,
     jobs: JobLists,
     delayed_explainer: Arc<DelayedExplainer>,
     job_statuses: Arc<JobStatuses>,
@@ -202,6 +205,7 @@ impl Api {
             resumes: Resumes::new(broker(), records(), Arc::clone(&subscriptions)),
             subscriptions,
             attempts: Attempts::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)),
+            test_events: TestEvents::new(broker(), records()),
             jobs: JobLists::new(broker(), records()),
             job_changes: JobChanges::new(broker(), Arc::clone(&job_statuses)),
             job_statuses,
@@ -345,6 +349,10 @@ impl Api {
 
     pub fn attempts(&self) -> &Attempts {
         &self.attempts
+    }
+
+    pub fn test_events(&self) -> &TestEvents {
+        &self.test_events
     }
 
     pub fn delayed(&self) -> &DelayedAdmin {

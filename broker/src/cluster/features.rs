@@ -117,6 +117,7 @@ impl Feature {
     pub const CANCEL: Self = Self::new("cancel", Release::V0_1_6);
     pub const RETRY: Self = Self::new("retry", Release::V0_1_6);
     pub const JOB_LIST: Self = Self::new("jobs --state", Release::V0_1_6);
+    pub const SIGNATURE_PREFIX: Self = Self::new("the signature-prefix option", Release::V0_1_6);
     pub const FORGET_OUTBOXES: Self = Self::new("outbox forget", Release::V0_1_6);
 
     const fn new(name: &'static str, since: Release) -> Self {
@@ -142,6 +143,7 @@ impl Feature {
             (Self::GIVE_UP_AFTER, new.give_up_after() != old.give_up_after() && new.give_up_after() != GiveUpAfter::Never),
             (Self::NOTIFY, new.notify_queue().is_some() && old.notify_queue().is_none()),
             (Self::NOTIFY_ON, new.notifies_only_on_errors() && !old.notifies_only_on_errors()),
+            (Self::SIGNATURE_PREFIX, new.signature_prefix().is_some() && new.signature_prefix() != old.signature_prefix()),
             (Self::UNLIMITED_CALLS, new.call_limit().is_none() && old.call_limit().is_some()),
         ];
         uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect()

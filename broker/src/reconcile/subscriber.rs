@@ -1,6 +1,7 @@
 //! Makes one running subscription match its record, registrations and checkpoints.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -149,7 +150,7 @@ impl<'a> Subscriber<'a> {
             unapplied_options(self.queue.name.as_str(), &self.name, &stored.consumer_options, &stored.options)
         });
         let last_resume = stored.as_ref().and_then(|stored| stored.last_resume).unwrap_or(0);
-        let created = stored.as_ref().map(|stored| stored.created);
+        let origin = stored.as_ref().map(|stored| (stored.created, stored.has_first_match()));
         let notifications = stored.as_ref().map(|stored| stored.notifications.clone());
         let mut record = stored.map(|stored| stored.subscription);
         self.is_inherited |= listed.is_inherited;
@@ -186,8 +187,9 @@ impl<'a> Subscriber<'a> {
         self.watched.end();
         let retained = record.retained_topics.take();
         let subscription = self.subscription_for(&record);
-        if let Some(created) = created {
+        if let Some((created, has_first_match)) = origin {
             subscription.reporter().calls.set_created(created);
+            subscription.reporter().has_first_match.store(has_first_match, Relaxed);
         }
         subscription.reporter().stored_notice.set(notice);
         subscription.reporter().passed_notice.set(passed);
@@ -405,10 +407,7 @@ impl<'a> Subscriber<'a> {
             if !is_webhook(address) {
                 return Ok((EndpointSpec::fixed(address.clone()), None));
             }
-            let secrets = secrets.clone()?;
-            let url = secrets.record.resolve(address)?;
-            let headers = secrets.headers_for(&url)?;
-            let target = WebhookTarget { url, secrets: secrets.record.signing, headers, queue_uid: self.queue.uid };
+            let target = WebhookTarget::resolve(address, secrets.as_ref()?, self.queue.uid)?;
             Ok((EndpointSpec::webhook(target), None))
         };
         let endpoints: Result<_, String> = record.addresses.iter().map(endpoint).collect();

@@ -18,11 +18,13 @@ use crate::cluster::{ClockKeeper, Lease, retry_startup};
 use crate::dead_letters::{DeadLetters, Retries};
 use crate::gateway::ThriftGateway;
 use crate::memory::{MemoryBudgets, Use};
+use crate::options::WebhookProxy;
 use crate::peer::{OtherOwners, Router};
 use crate::placement::Placement;
 use crate::reconcile::Reconciler;
 use crate::subscription::{AttachedConsumers, BrokerParts, CallLog, CheckpointUpdater, Network, Reservations, Watchlists};
 use crate::tasks::TaskScope;
+use crate::webhook::ProxyClient;
 
 /// How long shutdown waits for calls to subscribers that are in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
@@ -44,6 +46,7 @@ pub struct Foundation {
     pub placement: Placement,
     /// How subscribers are dialed.
     pub push: DialOptions,
+    pub proxy: Option<WebhookProxy>,
     pub hold_delivery: bool,
     pub scope: TaskScope,
 }
@@ -61,7 +64,7 @@ pub struct Services {
 impl Services {
     /// Starts the background tasks. Queues are opened after this returns.
     pub async fn start(foundation: Foundation, memory: &MemoryBudgets) -> Result<Self, CoordinationError> {
-        let Foundation { identity, access, metadata, store, placement, push, hold_delivery, ref scope } = foundation;
+        let Foundation { identity, access, metadata, store, placement, push, proxy, hold_delivery, ref scope } = foundation;
         store.use_budgets(memory.for_store());
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
         let registry = Arc::new(QueueRegistry::new(metadata.clone(), Arc::clone(&memory.footprint)));
@@ -78,6 +81,7 @@ impl Services {
             Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), placement.cluster().is_some(), scope.clone()));
         let dead_letters = DeadLetters::new(Arc::clone(&registry), Arc::clone(&router), metadata.clone());
         Retries::start(dead_letters.clone(), memory.budget(Use::Redrives), scope);
+        let proxy = proxy.map(|proxy| Arc::new(ProxyClient::new(proxy)));
         let allow = push.allow.clone().unwrap_or_default();
         let attached = Arc::<AttachedConsumers>::default();
         let calls = Arc::new(CallLog::new(memory.plan.max(Use::FailedAttempts)));
@@ -92,13 +96,14 @@ impl Services {
             task_rows: memory.budget(Use::TaskFigures),
             history: memory.budget(Use::JobHistory),
             calls: Arc::clone(&calls),
-            transports: Arc::new(Network { dial: push, attached: Arc::clone(&attached) }),
+            transports: Arc::new(Network { dial: push, proxy: proxy.clone(), attached: Arc::clone(&attached) }),
             attached: Arc::clone(&attached),
             reservations: Reservations::start(Arc::clone(metadata.coordinator()), scope),
             watchlists: Arc::clone(&watchlists),
             hold_delivery,
             scope: scope.clone(),
         };
+        let transports = Arc::clone(&subscriptions.transports);
         scope.spawn_until_stop(memory.balance(Arc::clone(&store)));
         let releases = Arc::clone(&memory.releases);
         let reconciler = Reconciler::start(
@@ -119,7 +124,9 @@ impl Services {
             router,
             store,
             checkpoints,
+            transports,
             hold_delivery,
+            proxy,
             memory: memory.ledger.clone(),
             inspected: parking_lot::Mutex::default(),
             outboxes: Arc::default(),

@@ -50,6 +50,7 @@ pub struct HttpClient {
     timeout: Duration,
     idle: Option<Connection>,
     progress: WriteProgress,
+    keeps_every_body: bool,
 }
 
 #[derive(Debug)]
@@ -63,7 +64,12 @@ struct Connection {
 impl HttpClient {
     /// `timeout` applies to each request.
     pub fn new(dialer: Dialer, timeout: Duration) -> Self {
-        Self { dialer, timeout, idle: None, progress: WriteProgress::default() }
+        Self { dialer, timeout, idle: None, progress: WriteProgress::default(), keeps_every_body: false }
+    }
+
+    /// Makes later responses include the body of a success too.
+    pub fn keep_every_body(&mut self) {
+        self.keeps_every_body = true;
     }
 
     pub fn write_progress(&self) -> WriteProgress {
@@ -105,7 +111,7 @@ impl HttpClient {
             let drain = async {
                 while let Some(frame) = body.frame().await {
                     let Ok(data) = frame.map(|frame| frame.into_data().unwrap_or_default()) else { return false };
-                    if !head.status.is_success() {
+                    if self.keeps_every_body || !head.status.is_success() {
                         kept.extend(data.iter().take(MAX_BODY_BYTES - length));
                     }
                     length += data.len();

@@ -15,12 +15,18 @@ const MAX_BYTES: usize = 2048;
 
 /// The text to append to an error: empty, or the start of the body without the `secrets` that the receiver may have echoed.
 pub fn excerpt(body: &[u8], secrets: &[String]) -> String {
+    let start = body_start(body, secrets);
+    if start.is_empty() { start } else { format!("{SEPARATOR}{start}") }
+}
+
+/// The start of the body on one line, without the `secrets`.
+pub fn body_start(body: &[u8], secrets: &[String]) -> String {
     let body = body.trim_ascii_start();
     let masked = mask(body.get(..MAX_BYTES).unwrap_or(body), secrets);
     let text = String::from_utf8_lossy(&masked);
     let words = text.split_whitespace().flat_map(|word| word.chars().chain([' ']));
     let start: String = words.take(MAX_CHARS).collect();
-    if start.is_empty() { start } else { format!("{SEPARATOR}{}", sanitized(start.trim_end(), MAX_ERROR_BYTES)) }
+    sanitized(start.trim_end(), MAX_ERROR_BYTES)
 }
 
 /// Replaces each run of bytes that also occurs in a secret, in any letter case.

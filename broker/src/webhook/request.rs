@@ -13,7 +13,7 @@ use ring::digest;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::headers::FixedHeaders;
+use super::headers::{FixedHeaders, Secrets};
 use super::id::WebhookId;
 use super::signature::Signer;
 use crate::time::Moment;
@@ -22,6 +22,12 @@ use crate::time::Moment;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 /// The message headers that also become HTTP headers. A producer cannot set any other.
 const FORWARDED: [&str; 3] = ["content-type", "traceparent", "tracestate"];
+/// The headers that a receiver needs to verify a request, each with the part of its name that follows the prefix.
+const SIGNATURE_HEADERS: [(&str, HeaderName); 3] = [
+    ("id", HeaderName::from_static("webhook-id")),
+    ("timestamp", HeaderName::from_static("webhook-timestamp")),
+    ("signature", HeaderName::from_static("webhook-signature")),
+];
 
 /// Where a subscription's requests go, and how they are signed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,12 +39,23 @@ pub struct WebhookTarget {
     pub queue_uid: Uuid,
 }
 
+impl WebhookTarget {
+    /// Joins an address of a subscription's record with its secrets.
+    pub fn resolve(address: &str, secrets: &Secrets, queue_uid: Uuid) -> Result<Self, String> {
+        let url = secrets.record.resolve(address)?;
+        let headers = secrets.headers_for(&url)?;
+        Ok(Self { url, secrets: secrets.record.signing.clone(), headers, queue_uid })
+    }
+}
+
 pub struct Encoder {
     uri: Uri,
     /// The headers that all requests have, with room for the others.
     common: HeaderMap,
     queue_uid: Uuid,
     signer: Signer,
+    /// Each signature header with its second name, if there is a `signature-prefix`.
+    aliases: Vec<(HeaderName, HeaderName)>,
 }
 
 #[derive(Serialize)]
@@ -54,7 +71,7 @@ struct JsonMessage<'a> {
 }
 
 impl Encoder {
-    pub fn new(target: &WebhookTarget, queue: &str, subscriber: &str) -> Self {
+    pub fn new(target: &WebhookTarget, signature_prefix: Option<&str>, queue: &str, subscriber: &str) -> Self {
         let mut common = HeaderMap::with_capacity(20);
         set(&mut common, HOST, target.url.host());
         set(&mut common, USER_AGENT, concat!("hqueue/", env!("CARGO_PKG_VERSION")));
@@ -70,7 +87,14 @@ impl Encoder {
                 common.insert(name, value);
             }
         }
+        let alias = |(suffix, name)| Some((name, HeaderName::try_from(format!("{}{suffix}", signature_prefix?)).ok()?));
+        let aliases: Vec<_> = SIGNATURE_HEADERS.into_iter().filter_map(alias).collect();
+        // A fixed header must not pass for the signature of an unsigned request.
+        for (_, alias) in &aliases {
+            common.remove(alias);
+        }
         Self {
+            aliases,
             // `WebhookUrl` has validated it.
             uri: target.url.target().parse().unwrap_or_default(),
             queue_uid: target.queue_uid,
@@ -162,6 +186,11 @@ impl Encoder {
         }
         set(&mut headers, HeaderName::from_static("webhook-id"), id);
         headers.insert(HeaderName::from_static("webhook-timestamp"), timestamp);
+        for (name, alias) in &self.aliases {
+            if let Some(value) = headers.get(name).cloned() {
+                headers.insert(alias, value);
+            }
+        }
         if body.is_empty() {
             // hyper would omit it, and some servers then answer 411.
             headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));

@@ -51,10 +51,12 @@ pub(crate) struct AddSubscriber {
 fn check(given: &BTreeMap<String, String>, addresses: &[String]) -> Result<(), Failure> {
     let mut all = SubscriptionConfig::default();
     all.apply(given).map_err(Failure::usage)?;
+    let has_webhook = addresses.iter().any(|address| is_webhook(address));
     let conditions = [
         ("calls", all.ordering == Ordering::None, "--ordering none"),
         ("max-span", all.ordering != Ordering::Partition, "--ordering key or none"),
-        ("webhook-format", addresses.iter().any(|address| is_webhook(address)), "an http:// or https:// --address"),
+        ("webhook-format", has_webhook, "an http:// or https:// --address"),
+        ("signature-prefix", has_webhook, "an http:// or https:// --address"),
     ];
     for (name, _, needed) in conditions.into_iter().filter(|(name, applies, _)| !applies && given.contains_key(*name)) {
         warn(format_args!("--{name} has no effect without {needed}"));

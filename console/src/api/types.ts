@@ -951,6 +951,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/test": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Send one message to a webhook without storing it, and return the response */
+        post: operations["send_test_event"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/subscribers/{subscriber}/unpause": {
         parameters: {
             query?: never;
@@ -1248,6 +1265,11 @@ export interface components {
              * @description How many jobs were changed, or would be changed if this were not a dry run.
              */
             jobs: number;
+            /**
+             * Format: int64
+             * @description Present if dead jobs were not retried, because they belong to an earlier subscriber of this name and the present `match` excludes them.
+             */
+            left_out?: number | null;
             /**
              * Format: int64
              * @description For a retry, how many of the jobs an operator had set aside with `skip`.
@@ -2531,6 +2553,22 @@ export interface components {
             topic?: string | null;
             workload?: null | components["schemas"]["Workload"];
         };
+        /** @description What became of a test event. It has either `status` and `body`, or `error`. */
+        TestedWebhook: {
+            /** @description The URL, without its credentials and query. */
+            address: string;
+            /** @description The first 200 characters of the response, on one line and without the subscriber's credentials. */
+            body?: string | null;
+            /** Format: int64 */
+            duration_ms: number;
+            /** @description Why there is no response. */
+            error?: string | null;
+            /**
+             * Format: int32
+             * @description The HTTP status of the response.
+             */
+            status?: number | null;
+        };
         TopicList: {
             /** @description At least one. */
             topics: string[];
@@ -2697,6 +2735,7 @@ export type TaskHistory = components['schemas']['TaskHistory'];
 export type TaskSample = components['schemas']['TaskSample'];
 export type TaskSeries = components['schemas']['TaskSeries'];
 export type TaskStatus = components['schemas']['TaskStatus'];
+export type TestedWebhook = components['schemas']['TestedWebhook'];
 export type TopicList = components['schemas']['TopicList'];
 export type Usage = components['schemas']['Usage'];
 export type WorkerStatus = components['schemas']['WorkerStatus'];
@@ -5050,6 +5089,44 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["TaskHistory"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    send_test_event: {
+        parameters: {
+            query?: {
+                /** @description One of the subscriber's URLs, as its `addresses` list it. The default is the first. */
+                address?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewMessage"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TestedWebhook"];
                 };
             };
             /** @description An error */

@@ -28,6 +28,7 @@ const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
   "max-span": { hint: "Messages sent ahead of the checkpoint." },
   linger: { hint: "How long a message waits for a batch." },
   "webhook-format": { hint: "One value per request, or JSON batches.", choices: ["raw", "json"] },
+  "signature-prefix": { hint: "Such as svix-, to repeat the signature headers." },
   destinations: { hint: "With public, no private address is called.", choices: ["any", "public"] },
   notify: { hint: "The queue for outage events; empty is none." },
   "notify-after": { hint: "How long an outage lasts before its event." },
@@ -48,7 +49,7 @@ export const optionsOf = ({ addresses, options }: SubscriberDetails): Props["opt
   "notify-after": "15m",
   "notify-on": "any",
   ...(addresses.length > 0 && { destinations: "any" }),
-  ...(addresses.some((address) => /^https?:/.test(address)) && { "webhook-format": "raw" }),
+  ...(addresses.some((address) => /^https?:/.test(address)) && { "webhook-format": "raw", "signature-prefix": "" }),
   ...options,
 });
 
@@ -75,7 +76,7 @@ export const OptionFields = ({ options }: Props) => (
         label={name}
         name={name}
         initial={options[name]}
-        required={name !== "notify"}
+        required={name !== "notify" && name !== "signature-prefix"}
         hint={KNOWN[name]?.hint}
         choices={KNOWN[name]?.choices?.map((choice) => [choice, choice])}
       />

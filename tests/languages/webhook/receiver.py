@@ -1,4 +1,4 @@
-"""An HTTPS receiver that acknowledges only what the official library verifies.
+"""An HTTPS receiver that acknowledges only what the official library verifies, or Svix's for the path /svix.
 
 Usage: receiver.py SECRET CERTIFICATE KEY. Prints its port, and runs until standard input ends.
 """
@@ -8,6 +8,7 @@ import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import svix
 from standardwebhooks import Webhook, WebhookVerificationError
 
 
@@ -18,7 +19,12 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         is_json = self.headers["Content-Type"] == "application/json"
         try:
-            Webhook(sys.argv[1]).verify(body, dict(self.headers), json_parse=is_json)
+            if self.path == "/svix":
+                # The library would fall back to the standard names.
+                prefixed = {name: value for name, value in self.headers.items() if name.startswith("svix-")}
+                svix.Webhook(sys.argv[1]).verify(body, prefixed)
+            else:
+                Webhook(sys.argv[1]).verify(body, dict(self.headers), json_parse=is_json)
             self.send_response_only(200)
         except WebhookVerificationError:
             self.send_response_only(401)

@@ -9,8 +9,8 @@ use hqueue_security::Principal;
 use self::Rule::{AnyGrant, Authenticated, Cluster, ProduceOrConsume, ProduceOrSubscriber, Queue, Subscriber};
 use super::details::{self, hosts, shown};
 use super::filter::Filter;
-use crate::api::client_calls;
 use crate::api::jobs::or_tasks;
+use crate::api::{TestEventArgs, client_calls};
 
 #[derive(Clone, Copy, Debug)]
 pub enum Rule<'a> {
@@ -131,6 +131,21 @@ macro_rules! rules {
 }
 
 client_calls!(rules);
+
+/// Only the HTTP API has this call.
+impl Guarded for TestEventArgs {
+    const METHOD: &'static str = "sendTestEvent";
+
+    fn rule(&self) -> Rule<'_> {
+        Subscriber(Admin, self.queue.as_bytes(), self.subscriber.as_bytes())
+    }
+
+    fn audit(&self) -> Option<String> {
+        Some(String::new())
+    }
+}
+
+impl<T> Filter<T> for TestEventArgs {}
 
 fn name(field: &Option<Vec<u8>>) -> &[u8] {
     field.as_deref().unwrap_or_default()

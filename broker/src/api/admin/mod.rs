@@ -28,3 +28,5 @@ pub(super) mod selector;
 pub mod subscriber_endpoints;
 pub mod subscriptions;
 mod successes;
+pub mod test_events;
+mod test_slots;

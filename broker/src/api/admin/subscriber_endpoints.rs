@@ -6,6 +6,7 @@ use hqueue_metadata::{
     MAX_SIGNING_SECRETS, MetadataError, MetadataStore, SecretsRecord, SigningSecret, SubscriptionRecord, WebhookUrl, is_webhook,
     paths,
 };
+use hqueue_protocol::dial::split_tls;
 use uuid::Uuid;
 
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
@@ -140,16 +141,24 @@ impl SubscriberEndpoints {
                 }
                 addresses.push(url.to_string());
                 urls.extend(url.has_secrets().then(|| url.expose()));
-            } else if address.contains(['@', '?']) {
-                // Probably a mistyped URL, whose credentials must not reach the log.
-                return Err(Refusal::invalid("invalid address: a webhook URL starts with http:// or https://"));
             } else {
+                check_server_address(address)?;
                 self.records.check_endpoint(address)?;
                 addresses.push(address.clone());
             }
         }
         Ok((addresses, urls))
     }
+}
+
+/// Validates an address that is not a webhook's. If it is malformed, it may be a URL without its scheme.
+fn check_server_address(address: &str) -> Result<(), Refusal> {
+    const ADVICE: &str = "a webhook URL starts with http:// or https://";
+    // The credentials, path and query of a URL may be secret, and errors reach the log.
+    if split_tls(address).1.contains(['@', '/', '?']) {
+        return Err(Refusal::invalid(format!("invalid address: {ADVICE}, and a Thrift server is host:port or tls://host:port")));
+    }
+    hqueue_metadata::check_endpoint(address).map_err(|error| Refusal::invalid(format!("{error}; {ADVICE}")))
 }
 
 fn parse_secrets(texts: Vec<String>, has_webhook: bool) -> Result<Vec<SigningSecret>, Refusal> {

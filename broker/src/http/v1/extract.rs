@@ -22,7 +22,7 @@ use crate::memory::Tenant;
 use crate::refusal::Refusal;
 
 /// The size limit of any body that does not carry messages.
-const MAX_COMMAND_BYTES: usize = 256 << 10;
+pub(super) const MAX_COMMAND_BYTES: usize = 256 << 10;
 const DEFAULT_PAGE_SIZE: u16 = 100;
 const MAX_PAGE_SIZE: u16 = 1000;
 

@@ -44,6 +44,7 @@ mod selector;
 mod subscribers;
 mod tar;
 mod task_history;
+mod test_event;
 mod trace_context;
 
 use std::sync::Arc;
@@ -77,6 +78,7 @@ pub(super) fn routes(backend: Backend) -> Router {
         pull::routes(),
         dead_letters::routes(),
         attempts::routes(),
+        test_event::routes(),
         jobs::routes(),
         job_status::routes(),
         job_changes::routes(),

@@ -49,6 +49,7 @@ fn the_committed_document_describes_the_routes() {
         super::pull::Document::openapi(),
         super::dead_letters::Document::openapi(),
         super::attempts::Document::openapi(),
+        super::test_event::Document::openapi(),
         super::jobs::Document::openapi(),
         super::job_status::Document::openapi(),
         super::job_changes::Document::openapi(),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use hqueue_coordination::BoxFuture;
 use hqueue_delivery::Epoch;
 use hqueue_metadata::SubscriptionConfig;
+use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::tls::WriteProgress;
 use parking_lot::Mutex;
 
@@ -59,6 +60,11 @@ pub trait Transport: Debug + Send {
     /// Cancelling closes the connection.
     fn send<'a>(&'a mut self, call: &'a Outgoing<'a>) -> BoxFuture<'a, Outcome>;
 
+    /// Sends one message that is in no partition, and returns the response without judging it. The error says why there is none.
+    fn send_test(&mut self, _message: StoredSlice) -> BoxFuture<'_, Result<TestResponse, String>> {
+        Box::pin(std::future::ready(Err("only a webhook takes test events".to_owned())))
+    }
+
     /// The job that the last call has left running on a worker. If there is one, it decides the outcome of that call.
     fn take_job(&mut self) -> Option<Box<Job>> {
         None
@@ -89,6 +95,14 @@ pub trait Transport: Debug + Send {
     fn make_room(&mut self) {}
 }
 
+/// A webhook's response to a test event.
+#[derive(Debug)]
+pub struct TestResponse {
+    pub status: u16,
+    /// Its start, without secrets.
+    pub body: String,
+}
+
 /// What is at the other end. `endpoint::policy` derives every difference in treatment from this.
 #[derive(Clone, Debug)]
 pub enum EndpointKind {
@@ -117,6 +131,11 @@ pub trait Connector: Debug + Send + Sync {
     /// The number of addresses behind the host name, if connections should be spread over them.
     fn hosts(&self) -> u32 {
         1
+    }
+
+    /// Whether the latest connection failed at the broker's own proxy, so that the endpoint is not to blame.
+    fn is_cut_off(&self) -> bool {
+        false
     }
 }
 

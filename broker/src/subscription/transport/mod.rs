@@ -28,11 +28,11 @@ pub use attached::{AttachedConsumers, ConsumerName};
 pub use bodies::Bodies;
 #[cfg(test)]
 pub use contract::PingError;
-pub use contract::{Connector, EndpointKind, Outgoing, Transport, Transports};
+pub use contract::{Connector, EndpointKind, Outgoing, TestResponse, Transport, Transports};
 pub use forward::{NotForwarded, WebhookForwarder};
 pub use frames::{NamedJob, SkippedJob};
 pub use job::{Job, Report};
-pub use link::{Ending, Link, Lost};
+pub use link::{Ending, Link, Lost, STREAM_TIMER_STEP};
 pub use network::Network;
 pub use spec::{EndpointSpec, Reach, Takes};
 #[cfg(test)]

@@ -12,10 +12,11 @@ use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::tls::WriteProgress;
 use http::StatusCode;
 
-use super::contract::{CONNECTION_BYTES, Connector, EndpointKind, Outgoing, PingError, TLS_BYTES, Transport};
-use crate::subscription::outcome::{AcceptedRequest, Outcome, UnclearFailure};
+use super::contract::{CONNECTION_BYTES, Connector, EndpointKind, Outgoing, PingError, TLS_BYTES, TestResponse, Transport};
+use crate::subscription::outcome::{AcceptedRequest, BrokenRequest, Outcome, RetryAfter, UnclearFailure};
+use crate::subscription::report::listed_topic;
 use crate::time::Moment;
-use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, excerpt};
+use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, body_start, excerpt};
 
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// `Retry-After: 0`, or a date in the past, must not cause a flood of requests.
@@ -32,6 +33,8 @@ pub struct Webhook {
     timeout: Duration,
     /// For a deferred message without `Retry-After`.
     default_deferral: Duration,
+    /// The longest that `Retry-After` can delay a failed message.
+    retry_max: Duration,
     is_raw: bool,
 }
 
@@ -49,10 +52,11 @@ impl Webhook {
     pub fn new(target: &WebhookTarget, dialer: Dialer, options: &SubscriptionConfig, queue: &str, subscriber: &str) -> Self {
         Self {
             address: target.url.to_string(),
-            encoder: Encoder::new(target, queue, subscriber),
+            encoder: Encoder::new(target, options.signature_prefix(), queue, subscriber),
             dialer,
             timeout: options.call_timeout,
             default_deferral: options.retry_min,
+            retry_max: options.retry_max,
             is_raw: options.webhook_format.unwrap_or_default() == WebhookFormat::Raw,
         }
     }
@@ -76,8 +80,18 @@ impl Webhook {
         }))
     }
 
+    /// Builds the request at `at` again after its connection broke, and notes the broken one for the list of attempts.
+    fn repeat(&self, call: &Outgoing<'_>, at: Cursor, messages: u32, began: Moment) -> Option<Post> {
+        let Request { post, first, .. } = self.request(call, at)?.ok()?;
+        // Attempts are ordered by their millisecond, and the repeat can end within this one.
+        let ended = Moment(Moment::now().0.saturating_sub(1));
+        let broken = BrokenRequest { first, topic: topic_at(call, at), messages, began: began.min(ended), ended };
+        call.exchange.lock().broken.push(broken);
+        Some(post)
+    }
+
     /// The outcome of a request of this many messages, unless it was acknowledged.
-    fn failure(&self, result: Result<Response, PostError>, messages: u32) -> Option<Outcome> {
+    fn failure(&self, call: &Outgoing<'_>, result: Result<Response, PostError>, messages: u32) -> Option<Outcome> {
         let Response { status, retry_after, is_aborted, is_deferred, body } = match result {
             Ok(response) if response.status.is_success() => return None,
             Ok(response) => response,
@@ -109,18 +123,39 @@ impl Webhook {
             }
             StatusCode::GONE => Outcome::Gone(reason),
             StatusCode::PAYLOAD_TOO_LARGE if messages > 1 => Outcome::TooLarge(format!("{reason}; sending smaller batches")),
-            _ if status.is_redirection() => {
-                Outcome::Doubtful { reason: format!("{reason}; redirects are not followed"), doubt: UnclearFailure::default() }
+            _ => {
+                let asked = retry_after.filter(|wait| !wait.is_zero());
+                call.exchange.lock().retry_after =
+                    asked.map(|wait| RetryAfter { wait: wait.min(self.retry_max), is_for_batch: messages > 1 });
+                let note = asked.map(|wait| format!(" and asked to wait {wait:.0?} (Retry-After)")).unwrap_or_default();
+                failure_with(status, reason + &note, &body)
             }
-            _ if may_be_an_outage(status) => Outcome::Doubtful { reason: reason + &body, doubt: UnclearFailure::default() },
-            _ => Outcome::Failed(reason + &body),
         })
+    }
+}
+
+/// The outcome of an error status that has no special meaning.
+fn failure_with(status: StatusCode, reason: String, body: &str) -> Outcome {
+    if status.is_redirection() {
+        Outcome::Doubtful { reason: format!("{reason}; redirects are not followed"), doubt: UnclearFailure::default() }
+    } else if may_be_an_outage(status) {
+        Outcome::Doubtful { reason: reason + body, doubt: UnclearFailure::default() }
+    } else {
+        Outcome::Failed(reason + body)
     }
 }
 
 /// Statuses that proxies, routers and authentication layers send without asking the handler. 520 to 530 are Cloudflare's.
 fn may_be_an_outage(status: StatusCode) -> bool {
     matches!(status.as_u16(), 401 | 403..=405 | 407 | 408 | 421 | 502 | 504 | 520..=530)
+}
+
+fn topic_at(call: &Outgoing<'_>, at: Cursor) -> Option<Box<str>> {
+    let bodies = call.bodies.upgrade()?;
+    let slice = bodies.slices.get(at.0)?;
+    let rest = StoredSlice { bytes: slice.bytes.slice(at.1..), ..*slice };
+    let message = rest.messages().next()?.ok()?;
+    Some(listed_topic(message.topic).into())
 }
 
 fn note_acceptance(call: &Outgoing<'_>, id: MessageId, status: u16) {
@@ -142,6 +177,10 @@ impl Connector for Webhook {
 
     fn kind(&self) -> EndpointKind {
         EndpointKind::Webhook
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.dialer.is_cut_off()
     }
 }
 
@@ -166,18 +205,19 @@ impl Transport for WebhookConnection {
                     None => break,
                 };
                 call.may_free.store(true, Ordering::Release);
+                let began = Moment::now();
                 if webhook.is_raw {
-                    call.exchange.lock().single_began = Some(Moment::now());
+                    call.exchange.lock().single_began = Some(began);
                 } else {
                     call.exchange.lock().batch_id =
                         post.headers().get("webhook-id").and_then(|id| id.to_str().ok()).map(Box::from);
                 }
-                let result = client.post(post, || Some(webhook.request(call, at)?.ok()?.post)).await;
+                let result = client.post(post, || webhook.repeat(call, at, messages, began)).await;
                 match result.as_ref().ok().map(|response| response.status) {
                     Some(status) if status.is_success() => note_acceptance(call, first, status.as_u16()),
                     status => call.exchange.lock().error_status = status.map(u16::from),
                 }
-                if let Some(outcome) = webhook.failure(result, messages) {
+                if let Some(outcome) = webhook.failure(call, result, messages) {
                     return outcome;
                 }
                 at = next;
@@ -185,6 +225,19 @@ impl Transport for WebhookConnection {
                 call.acknowledged.store(consumed, Ordering::Release);
             }
             if consumed == 0 { Outcome::BUSY } else { Outcome::Consumed(consumed) }
+        })
+    }
+
+    fn send_test(&mut self, message: StoredSlice) -> BoxFuture<'_, Result<TestResponse, String>> {
+        let Self { webhook, client } = self;
+        Box::pin(async move {
+            let post = match message.messages().next().transpose().map_err(|error| error.to_string())? {
+                Some(first) if webhook.is_raw => webhook.encoder.single(&first, message.bytes.slice_ref(first.value), 1),
+                _ => webhook.encoder.batch(std::slice::from_ref(&message), 1, |body| body)?,
+            };
+            client.keep_every_body();
+            let response = client.post(post, || None).await.map_err(|error| error.to_string())?;
+            Ok(TestResponse { status: response.status.as_u16(), body: body_start(&response.body, &webhook.encoder.secrets()) })
         })
     }
 

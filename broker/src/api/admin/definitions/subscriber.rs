@@ -57,6 +57,10 @@ impl Subscriber {
         if is_for_workers(name, &self.record.addresses) {
             settings.insert("from".to_owned(), json!("earliest"));
         }
+        // Brokers before 0.1.6 refuse a definition that names this option.
+        if self.record.options.signature_prefix().is_none() {
+            settings.remove("signature-prefix");
+        }
         settings
     }
 
