@@ -44,16 +44,30 @@ def add_endpoint(name: str, customer: str, url: str, event_types: list[str], sec
         "options": OPTIONS,
     })
 
-def send(customer: str, event_type: str, data: object) -> None:
-    message = {
+def new_event(event_type: str, data: object) -> dict[str, object]:
+    return {
         "topic": event_type,
         "value": {"type": event_type, "data": data},
         "headers": {"content-type": "application/json"},
     }
-    call("POST", "events/messages", {"key": customer, "messages": [message]})
 
-def attempts(name: str) -> list[dict[str, Any]]:
-    return list(call("GET", f"events/subscribers/{name}/attempts?limit=50")["attempts"])
+def send(customer: str, event_type: str, data: object) -> str:
+    stored = call("POST", "events/messages", {"key": customer, "messages": [new_event(event_type, data)]})
+    return str(stored["job_ids"][0])
+
+def send_test(name: str) -> str:
+    result = call("POST", f"events/subscribers/{name}/test", new_event("ping", 0))
+    return str(result.get("error") or f"answered {result['status']}")
+
+def state(name: str, job_id: str) -> str:
+    return str(call("GET", f"events/jobs/{job_id}?subscriber={name}")["state"])
+
+def retry(name: str, job_id: str) -> bool:
+    return bool(call("POST", f"events/jobs/{job_id}/retry?subscriber={name}")["applied"])
+
+def attempts(name: str, only_unsuccessful: bool = False) -> list[dict[str, Any]]:
+    outcomes = "&outcome=failed,rejected,busy" if only_unsuccessful else ""
+    return list(call("GET", f"events/subscribers/{name}/attempts?limit=50{outcomes}")["attempts"])
 
 def replay_last_hour(name: str) -> None:
     call("POST", f"events/subscribers/{name}/seek", {"position": "-1h", "keep_waiting": True})
@@ -72,12 +86,15 @@ def poll_outages(handle: Callable[[str, dict[str, Any]], None]) -> None:
 class Customer(BaseHTTPRequestHandler):
     secret = new_secret()
     is_down = False
+    has_bug = False
     received: Queue[str] = Queue()
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["content-length"]))
-        status = 502 if self.is_down else 204 if self.is_signed(body) else 401
+        status = 502 if self.is_down else 422 if self.has_bug else 204 if self.is_signed(body) else 401
         self.send_response(status)
+        if status == 422:
+            self.send_header("webhook-delivery", "abort-message")  # Spares us three days of retries.
         self.end_headers()
         if status == 204:
             self.received.put(body.decode())
@@ -99,6 +116,9 @@ def demonstrate() -> None:
     threading.Thread(target=server.serve_forever, daemon=True).start()
 
     add_endpoint("acme-1", "acme", "http://127.0.0.1:9508/hook", ["invoice.paid"], Customer.secret)
+    print("test event:", send_test("acme-1"))
+    print("received:", Customer.received.get(timeout=30))
+
     send("globex", "invoice.paid", 1)
     send("acme", "invoice.created", 2)
     send("acme", "invoice.paid", 3)
@@ -125,6 +145,14 @@ def demonstrate() -> None:
     Customer.is_down = False
     poll_outages(write_to_customer)
     print("after the outage:", Customer.received.get(timeout=30))
+
+    Customer.has_bug = True
+    job_id = send("acme", "invoice.paid", 6)
+    while state("acme-1", job_id) != "dead":
+        time.sleep(0.1)
+    Customer.has_bug = False
+    retry("acme-1", job_id)
+    print("retried:", Customer.received.get(timeout=30))
 
 if __name__ == "__main__":
     if "--local" in sys.argv:
