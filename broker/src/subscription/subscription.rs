@@ -473,7 +473,7 @@ impl Subscription {
 
     #[must_use]
     pub fn endpoint_of(&self, registration: i64) -> Option<Arc<Endpoint>> {
-        self.group().endpoints().into_iter().find(|endpoint| endpoint.spec.registration == registration)
+        self.group().endpoint_of(registration)
     }
 
     /// The endpoint of a removed registration, if it still has a call in flight.

@@ -1,8 +1,10 @@
 //! The health and the load of the workers that share a queue, as last seen.
 //!
 //! Each job looks for a free worker several times. Asking every worker's scheduler would cost more than the job's delivery, so a worker
-//! is asked only when it has changed, and before it gets a source.
+//! is asked only when it has changed, and before it gets a source. The answers are kept in order and added up, so that no
+//! question takes a walk over the workers.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +22,12 @@ const MAX_AGE: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub struct Crew {
     members: Vec<Member>,
-    /// One worker for each combination of partitions and tasks.
-    kinds: Vec<(Arc<Endpoint>, Takes)>,
+    /// The index of each member, by the address of its endpoint in memory.
+    indexes: BTreeMap<usize, usize>,
+    kinds: Vec<Kind>,
+    /// The slots of all members, and those of them that are free.
+    slots: u32,
+    free_slots: u32,
     /// When all members were last asked.
     seen_at: Option<Instant>,
     /// Workers that are equally busy take turns, starting with this one.
@@ -35,6 +41,27 @@ pub struct Member {
     load: Load,
 }
 
+/// The workers with one combination of partitions and tasks.
+#[derive(Debug)]
+struct Kind {
+    example: Arc<Endpoint>,
+    takes: Takes,
+    tally: Tally,
+}
+
+/// The loads of some members.
+#[derive(Debug, Default)]
+struct Tally {
+    /// Those with a free slot, the best first.
+    free: BTreeSet<Rank>,
+    /// How many are not down, and their free slots.
+    up: u32,
+    free_slots_up: u32,
+}
+
+/// A member's state, its calls and its index.
+type Rank = (State, u32, usize);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Load {
     state: State,
@@ -47,16 +74,19 @@ impl Crew {
         *self = Self { next: self.next, ..Self::default() };
         let now = Instant::now();
         for (endpoint, takes) in routes.workers() {
-            let kind = self.kinds.iter().position(|(other, its)| its == takes && !differ_in_tasks(endpoint, other));
+            #[cfg(test)]
+            if super::sharing::IGNORES_WORKERS.get().is_some() && !self.members.is_empty() {
+                break;
+            }
+            let kind = self.kinds.iter().position(|kind| kind.takes == *takes && !differ_in_tasks(endpoint, &kind.example));
             let kind = kind.unwrap_or_else(|| {
-                self.kinds.push((Arc::clone(endpoint), takes.clone()));
+                self.kinds.push(Kind { example: Arc::clone(endpoint), takes: takes.clone(), tally: Tally::default() });
                 self.kinds.len() - 1
             });
-            self.members.push(Member { endpoint: Arc::clone(endpoint), kind, load: Load::of(endpoint, now) });
-        }
-        #[cfg(test)]
-        if super::sharing::IGNORES_WORKERS.get().is_some() {
-            self.members.truncate(1);
+            let index = self.members.len();
+            self.indexes.insert(Arc::as_ptr(endpoint).addr(), index);
+            self.members.push(Member { endpoint: Arc::clone(endpoint), kind, load: Load::NONE });
+            self.set_load(index, Load::of(endpoint, now));
         }
     }
 
@@ -68,20 +98,32 @@ impl Crew {
     pub fn refresh(&mut self, changed: &Endpoint, now: Instant) {
         if self.seen_at.is_none_or(|at| now >= at + MAX_AGE) {
             self.seen_at = Some(now);
-            for member in &mut self.members {
-                member.load = Load::of(&member.endpoint, now);
+            let mut index = 0;
+            while let Some(member) = self.members.get(index) {
+                self.set_load(index, Load::of(&member.endpoint, now));
+                index += 1;
             }
-        } else if let Some(member) = self.members.iter_mut().find(|member| std::ptr::eq(&raw const *member.endpoint, changed)) {
-            member.load = Load::of(changed, now);
+        } else if let Some(&index) = self.indexes.get(&std::ptr::from_ref(changed).addr()) {
+            self.set_load(index, Load::of(changed, now));
         }
     }
 
-    pub fn has_free_slot(&self) -> bool {
-        self.members.iter().any(|member| member.load.free() > 0)
+    fn set_load(&mut self, index: usize, load: Load) {
+        let Some(member) = self.members.get_mut(index).filter(|member| member.load != load) else { return };
+        let former = std::mem::replace(&mut member.load, load);
+        self.slots = self.slots - former.slots + load.slots;
+        self.free_slots = self.free_slots - former.free() + load.free();
+        if let Some(kind) = self.kinds.get_mut(member.kind) {
+            kind.tally.replace(index, former, load);
+        }
     }
 
-    pub fn slots(&self) -> u32 {
-        self.members.iter().map(|member| member.load.slots).sum()
+    pub const fn has_free_slot(&self) -> bool {
+        self.free_slots > 0
+    }
+
+    pub const fn slots(&self) -> u32 {
+        self.slots
     }
 
     pub fn get(&self, index: usize) -> Option<&Member> {
@@ -89,44 +131,66 @@ impl Crew {
     }
 
     pub fn suits(&self, member: &Member, partition: i16, wanted: &Wanted) -> bool {
-        self.kinds.get(member.kind).is_some_and(|(endpoint, takes)| accepts(takes, partition) && endpoint.is_among(wanted))
+        self.kinds.get(member.kind).is_some_and(|kind| kind.suits(partition, wanted))
     }
 
     /// The healthiest and least busy worker with a free slot for this partition. One that is down is chosen only if all are.
     pub fn choose(&self, partition: i16, wanted: &Wanted) -> Option<usize> {
-        let mut best = None;
-        for (index, member) in self.members.iter().enumerate().filter(|(_, member)| member.load.free() > 0) {
-            let order = (member.load.state.max(State::Probing), member.load.busy, index < self.next, index);
-            if best.is_none_or(|best| order < best) && self.suits(member, partition, wanted) {
-                best = Some(order);
-            }
-        }
-        let (state, .., index) = best?;
-        let is_up = |member: &Member| member.load.state <= State::Suspect && self.suits(member, partition, wanted);
-        (state <= State::Suspect || !self.members.iter().any(is_up)).then_some(index)
+        let free = self.kinds.iter().filter(|kind| !kind.tally.free.is_empty() && kind.suits(partition, wanted));
+        let best = free.filter_map(|kind| kind.tally.best(self.next));
+        let (state, _, index) = best.min_by_key(|&(state, busy, index)| (state, busy, index < self.next, index))?;
+        let is_up = |kind: &Kind| kind.tally.up > 0 && kind.suits(partition, wanted);
+        (state <= State::Suspect || !self.kinds.iter().any(is_up)).then_some(index)
     }
 
     /// Gives a worker's slot away. Returns false if the worker has changed since it was chosen.
     pub fn take_slot(&mut self, index: usize, now: Instant) -> bool {
-        let Some(member) = self.members.get_mut(index) else { return false };
-        let seen = std::mem::replace(&mut member.load, Load::of(&member.endpoint, now));
-        if member.load.free() == 0 || member.load.state > seen.state {
-            return false;
+        let Some(member) = self.members.get(index) else { return false };
+        let mut load = Load::of(&member.endpoint, now);
+        let is_taken = load.free() > 0 && load.state <= member.load.state;
+        if is_taken {
+            load.busy += 1;
+            self.next = index + 1;
         }
-        member.load.busy += 1;
-        self.next = index + 1;
-        true
+        self.set_load(index, load);
+        is_taken
     }
 
     /// The free slots of the other workers that could take the same calls as this one.
     pub fn free_slots_beside(&self, own: &Member) -> u32 {
-        let is_alike =
-            |other: &&Member| other.kind == own.kind && other.load.state <= State::Suspect && !std::ptr::eq(*other, own);
-        self.members.iter().filter(is_alike).map(|other| other.load.free()).sum()
+        self.kinds.get(own.kind).map_or(0, |kind| kind.tally.free_slots_up - own.load.free_if_up())
+    }
+}
+
+impl Kind {
+    fn suits(&self, partition: i16, wanted: &Wanted) -> bool {
+        accepts(&self.takes, partition) && self.example.is_among(wanted)
+    }
+}
+
+impl Tally {
+    fn replace(&mut self, index: usize, former: Load, load: Load) {
+        if former.free() > 0 {
+            self.free.remove(&former.rank(index));
+        }
+        if load.free() > 0 {
+            self.free.insert(load.rank(index));
+        }
+        self.up = self.up - u32::from(former.is_up()) + u32::from(load.is_up());
+        self.free_slots_up = self.free_slots_up - former.free_if_up() + load.free_if_up();
+    }
+
+    /// Of the members that are equally good, the first from index `next` on, or else the very first.
+    fn best(&self, next: usize) -> Option<Rank> {
+        let first @ (state, busy, _) = *self.free.first()?;
+        Some(self.free.range((state, busy, next)..=(state, busy, usize::MAX)).next().copied().unwrap_or(first))
     }
 }
 
 impl Load {
+    /// It counts in no sum.
+    const NONE: Self = Self { state: State::Down, busy: 0, slots: 0 };
+
     fn of(endpoint: &Endpoint, now: Instant) -> Self {
         let scheduler = endpoint.scheduler();
         let (busy, slots) = scheduler.load(now);
@@ -135,5 +199,42 @@ impl Load {
 
     const fn free(self) -> u32 {
         self.slots.saturating_sub(self.busy)
+    }
+
+    fn is_up(self) -> bool {
+        self.state <= State::Suspect
+    }
+
+    fn free_if_up(self) -> u32 {
+        if self.is_up() { self.free() } else { 0 }
+    }
+
+    fn rank(self, index: usize) -> Rank {
+        (self.state.max(State::Probing), self.busy, index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tally_answers_as_a_walk_over_its_members_would() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut loads = [Load::NONE; 12];
+        let mut tally = Tally::default();
+        for _ in 0..5000 {
+            let index = random.usize(..loads.len());
+            let state = random.choice([State::Healthy, State::Probing, State::Suspect, State::Down]).unwrap();
+            let load = Load { state, busy: random.u32(..3), slots: random.u32(..4) };
+            tally.replace(index, std::mem::replace(&mut loads[index], load), load);
+
+            let next = random.usize(..=loads.len());
+            let free = (0..loads.len()).filter(|index| loads[*index].free() > 0);
+            let best = free.min_by_key(|&i| (loads[i].state.max(State::Probing), loads[i].busy, i < next, i));
+            assert_eq!(tally.best(next).map(|(.., index)| index), best);
+            let up: Vec<_> = loads.iter().filter(|load| load.state != State::Down).collect();
+            assert_eq!((tally.up as usize, tally.free_slots_up), (up.len(), up.iter().map(|load| load.free()).sum()));
+        }
     }
 }

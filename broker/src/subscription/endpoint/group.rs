@@ -81,6 +81,10 @@ impl EndpointGroup {
         self.inner.lock().routes.endpoints().cloned().collect()
     }
 
+    pub fn endpoint_of(&self, registration: i64) -> Option<Arc<Endpoint>> {
+        self.inner.lock().routes.of_registration(registration).cloned()
+    }
+
     /// The endpoint that serves a partition now.
     pub fn route(&self, partition: i16) -> Option<Arc<Endpoint>> {
         self.inner.lock().routes.of(partition).cloned()
@@ -98,7 +102,7 @@ impl EndpointGroup {
     pub fn resume(&self) {
         self.end_streak();
         for endpoint in self.endpoints() {
-            endpoint.scheduler().health.resume();
+            endpoint.scheduler().resume();
             endpoint.retry_now.notify_waiters();
         }
     }
@@ -242,6 +246,7 @@ impl EndpointGroup {
             limit: inner.limit.for_task(batch.own_attempts()),
             suspicion: batch.suspicion,
             has_single_requests: batch.exchange.single_began.is_some(),
+            retry_after: batch.exchange.retry_after,
             was_apart: active.is_apart,
             has_substitute,
             holds_up_others,

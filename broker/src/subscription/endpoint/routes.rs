@@ -1,5 +1,6 @@
 //! Maps a subscription's partitions to its endpoints.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hqueue_delivery::{TopicId, Wanted};
@@ -15,11 +16,17 @@ pub struct Routes {
     endpoints: Vec<(Arc<Endpoint>, Takes)>,
     /// The index of each partition's endpoint. Empty unless there are several.
     table: Vec<Option<usize>>,
+    /// The index of each registration's first endpoint. A worker may state its slots with every result, and is then looked up here.
+    registrations: BTreeMap<i64, usize>,
 }
 
 impl Routes {
     pub fn endpoints(&self) -> impl Iterator<Item = &Arc<Endpoint>> {
         self.endpoints.iter().map(|(endpoint, _)| endpoint)
+    }
+
+    pub fn of_registration(&self, registration: i64) -> Option<&Arc<Endpoint>> {
+        self.endpoints.get(*self.registrations.get(&registration)?).map(|(endpoint, _)| endpoint)
     }
 
     pub fn workers(&self) -> impl Iterator<Item = &(Arc<Endpoint>, Takes)> {
@@ -60,7 +67,9 @@ impl Routes {
             return None;
         }
         let mut removed: Vec<_> = self.endpoints.drain(..).map(|(endpoint, _)| endpoint).collect();
+        self.registrations.clear();
         for (spec, takes) in specs {
+            self.registrations.entry(spec.registration).or_insert(self.endpoints.len());
             let existing = removed.iter().position(|endpoint| endpoint.spec == spec);
             self.endpoints.push((existing.map_or_else(|| create(spec), |index| removed.swap_remove(index)), takes));
         }
