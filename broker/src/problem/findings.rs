@@ -10,10 +10,13 @@ pub struct Findings {
     /// Its failed jobs may leave neither a retry nor a dead letter.
     pub acknowledges_failures: bool,
     pub excuse: Option<Excuse>,
+    /// Its webhook waits for the broker's proxy, which is reported once for all subscribers.
+    pub is_cut_off: bool,
     /// Why its events for `--notify` cannot be put.
     pub unsent_events: Option<String>,
     /// The names of the workers whose slots are taken only by jobs that were cancelled.
     pub hung_workers: BTreeSet<String>,
+    /// It may leave out idle tasks, which have no problem.
     pub tasks: BTreeMap<Vec<u8>, TaskFindings>,
 }
 

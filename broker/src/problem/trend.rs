@@ -102,6 +102,11 @@ impl TaskTrend {
         self.overdue = self.overdue.saturating_add(other.overdue);
     }
 
+    /// Whether it has neither recent outcomes nor overdue jobs.
+    pub fn is_idle(&self) -> bool {
+        self.recent == Outcomes::default() && self.latest == Outcomes::default() && self.overdue == 0
+    }
+
     /// A busy task is judged by the shorter period, so that both a fault and its repair show sooner.
     pub const fn outcomes(&self) -> Outcomes {
         let attempts = self.latest.finished.saturating_add(self.latest.failed);

@@ -19,6 +19,7 @@ impl Status<'_> {
             is_queue_disabled: self.context.gate.is_disabled(),
             acknowledges_failures: self.context.reporter.is_celery(),
             excuse: self.excuse(&endpoints),
+            is_cut_off: endpoints.iter().any(|endpoint| endpoint.is_cut_off()),
             unsent_events: self.context.reporter.trouble.warning(),
             hung_workers: self.hung_workers(&endpoints),
             tasks: self.task_findings(&endpoints),
@@ -59,10 +60,14 @@ impl Status<'_> {
         let held = self.held_tasks();
         let workers: Vec<_> =
             endpoints.iter().filter_map(|endpoint| Some((endpoint.worker.as_ref()?.tasks(), endpoint.slots()?))).collect();
+        let has_obstacles = self.obstacles().next().is_some();
         let mut all = BTreeMap::new();
         for (row, mut trend) in self.task_trends() {
             let Some(topic) = row.topic else { continue };
             trend.include(&row.elsewhere);
+            if trend.is_idle() && !has_obstacles {
+                continue;
+            }
             let mut found = TaskFindings { trend, is_held: held.contains(&topic.id), ..TaskFindings::default() };
             for (tasks, slots) in &workers {
                 if let Some(tasks) = tasks {

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use hqueue_protocol::generated::{TProblem, TSubscriptionStatus};
 
 use super::probe::StoreProbe;
-use super::subscription_status::{lag_among, with_lag};
+use super::subscription_status::{Purpose, lag_among, with_lag};
 use crate::catalog::Queue;
 use crate::problem::{Kind, list, released};
 use crate::subscription::{Digest, Subscription};
@@ -31,6 +31,27 @@ pub async fn examine(
     among: usize,
     probe: &StoreProbe,
 ) -> (TSubscriptionStatus, Arc<Digest>) {
+    examine_for(Purpose::Report, queue, subscription, among, probe).await
+}
+
+/// Like [`examine`], for those who need only the problems.
+pub async fn diagnose(
+    queue: &Queue,
+    subscription: &Subscription,
+    among: usize,
+    probe: &StoreProbe,
+) -> (Vec<TProblem>, Arc<Digest>) {
+    let (status, digest) = examine_for(Purpose::Problems, queue, subscription, among, probe).await;
+    (status.problems.unwrap_or_default(), digest)
+}
+
+async fn examine_for(
+    purpose: Purpose,
+    queue: &Queue,
+    subscription: &Subscription,
+    among: usize,
+    probe: &StoreProbe,
+) -> (TSubscriptionStatus, Arc<Digest>) {
     queue.statuses_computed.fetch_add(1, Relaxed);
     let revision = subscription.digest().revision();
     let failed_calls = subscription.reporter().counters.failed.load(Relaxed);
@@ -42,7 +63,7 @@ pub async fn examine(
         tokio::task::coop::consume_budget().await;
     }
     let lag = lag.unwrap_or_default();
-    let status = with_lag(queue, subscription, &lag);
+    let status = with_lag(queue, subscription, &lag, purpose);
     let problems = status.problems.as_deref().unwrap_or_default();
     let digest = Arc::new(Digest {
         state: notable_state(&status),
@@ -73,7 +94,7 @@ pub async fn of_all(queue: &Queue, probe: &StoreProbe) -> Vec<Digested> {
     for subscription in subscriptions {
         let digest = match subscription.digest().get() {
             Some(digest) => digest,
-            None => examine(queue, &subscription, count, probe).await.1,
+            None => diagnose(queue, &subscription, count, probe).await.1,
         };
         all.push((subscription, digest));
     }
@@ -92,8 +113,7 @@ pub async fn unlisted_problems(queue: &Queue, all: &[Digested], listed: &BTreeSe
     let mut problems = Vec::new();
     for (subscription, _) in troubled(all).into_iter().take(list::MAX_PER_QUEUE) {
         if !listed.contains(&subscription.reporter().name) {
-            let (status, _) = examine(queue, subscription, all.len(), probe).await;
-            problems.extend(status.problems.unwrap_or_default());
+            problems.extend(diagnose(queue, subscription, all.len(), probe).await.0);
         }
     }
     problems

@@ -85,7 +85,7 @@ impl Lag {
 
 /// One subscription, for the metrics.
 pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> Result<TSubscriptionStatus, Refusal> {
-    Ok(with_lag(queue, subscription, &lag(queue, subscription).await?))
+    Ok(with_lag(queue, subscription, &lag(queue, subscription).await?, Purpose::Report))
 }
 
 /// Adds the options, which `status` and `list_subscribers` show.
@@ -94,9 +94,17 @@ pub fn in_detail(subscription: &Subscription, status: TSubscriptionStatus) -> TS
     TSubscriptionStatus { options: Some(options.collect()), ..status }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    Report,
+    /// The figures by task, which are most of a status, are left out unless a task may have a problem.
+    Problems,
+}
+
 /// A status without the options.
-pub fn with_lag(queue: &Queue, subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
+pub fn with_lag(queue: &Queue, subscription: &Subscription, lag: &Lag, purpose: Purpose) -> TSubscriptionStatus {
     let status = subscription.status().with_keys();
+    let findings = status.findings();
     let blocked = status.blocked_partitions().map(|(partition, blockage)| TBlockedPartition {
         partition: Some(partition),
         id: Some(blockage.id.to_string()),
@@ -109,7 +117,10 @@ pub fn with_lag(queue: &Queue, subscription: &Subscription, lag: &Lag) -> TSubsc
         blocked_partitions: Some(blocked.collect()),
         ..to_wire(subscription, &status, lag)
     };
-    problem::subscriber::decide(&mut wire, queue.name.as_str(), &status.findings());
+    if purpose == Purpose::Report || !findings.tasks.is_empty() {
+        wire.tasks = tasks::of_subscription(subscription, lag.is_whole.then_some(&lag.workload));
+    }
+    problem::subscriber::decide(&mut wire, queue.name.as_str(), &findings);
     wire
 }
 
@@ -158,7 +169,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         partitions: Some(record.partitions),
         paused_topics: Some(record.options.paused_topics().map(<[u8]>::to_vec).collect()),
         workload: Some(lag.workload()),
-        tasks: tasks::of_subscription(subscription, lag.is_whole.then_some(&lag.workload)),
+        tasks: None,
         workers: workers::of_subscription(subscription),
     }
 }

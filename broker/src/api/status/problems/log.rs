@@ -9,7 +9,7 @@ use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, sanitized};
 
 use super::{broker, known, queue, trends};
 use crate::api::context::Context;
-use crate::api::status::digests::{examine, is_large};
+use crate::api::status::digests::{diagnose, is_large};
 use crate::api::status::probe::StoreProbe;
 use crate::problem::{Kind, Severity, list, released, sentence};
 
@@ -103,8 +103,7 @@ async fn survey(context: &Context, round: usize) -> Vec<TProblem> {
         let skips_idle = is_large(&open);
         for (turn, subscription) in (round..).zip(open.subscriptions()) {
             if !skips_idle || turn % SURVEYS_PER_IDLE_VISIT == 0 || !subscription.is_idle() {
-                let (status, _) = examine(&open, &subscription, among, &probe).await;
-                all.extend(status.problems.unwrap_or_default());
+                all.extend(diagnose(&open, &subscription, among, &probe).await.0);
             }
             tokio::task::coop::consume_budget().await;
         }
