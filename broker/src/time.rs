@@ -1,7 +1,7 @@
-//! Moments as people and programs read them.
+//! Moments as people and programs read them, and waits that end together.
 
 use std::fmt;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Milliseconds since 1970 UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,13 +21,25 @@ impl Moment {
 
     #[must_use]
     pub fn now() -> Self {
-        #[cfg(test)]
-        if let Some(start) = SIMULATED_START.get() {
-            return Self(1_800_000_000_000 + start.elapsed().as_millis() as i64);
-        }
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+        Self(i64::try_from(since_epoch().as_millis()).unwrap_or(i64::MAX))
     }
+}
+
+fn since_epoch() -> Duration {
+    #[cfg(test)]
+    if let Some(start) = SIMULATED_START.get() {
+        return Duration::from_secs(1_800_000_000) + start.elapsed();
+    }
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Shortens a wait by less than `step`, so that it ends when the clock shows a multiple of that. `step` has to divide a second.
+///
+/// Waking a thread costs more than most periodic checks do. Timers that are aligned share one wakeup for each step, however many they are.
+pub fn aligned(wait: Duration, step: Duration) -> Duration {
+    debug_assert!(Duration::from_secs(1).as_nanos().is_multiple_of(step.as_nanos()));
+    let end = since_epoch().subsec_nanos() + wait.subsec_nanos();
+    wait.saturating_sub(Duration::from_nanos(end.checked_rem(step.subsec_nanos()).unwrap_or(0).into()))
 }
 
 impl fmt::Display for Moment {
@@ -37,5 +49,21 @@ impl fmt::Display for Moment {
             Ok(timestamp) => write!(f, "{timestamp:.3}"),
             Err(_) => write!(f, "{} ms since 1970", self.0),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_that_begin_within_a_step_end_together() {
+        Moment::follow_paused_clock();
+        let mut waits = Vec::new();
+        for _ in 0..5 {
+            waits.push(aligned(Duration::from_millis(1500), Duration::from_millis(100)).as_millis());
+            tokio::time::advance(Duration::from_millis(30)).await;
+        }
+        assert_eq!(waits, [1500, 1470, 1440, 1410, 1480]);
     }
 }

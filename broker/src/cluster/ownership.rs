@@ -31,6 +31,8 @@ pub struct Ownership {
     slots: PerPartition<Slot>,
     /// Told when the last put or the last call leaves a partition that is being given up.
     left: Notify,
+    /// Wakes those who wait in [`until_leaving`](Self::until_leaving).
+    changed: Notify,
     /// The broker is about to stop, so no partition resumes its calls.
     is_closing: AtomicBool,
     last_given_up: Mutex<Option<Instant>>,
@@ -104,6 +106,7 @@ impl Ownership {
             lease,
             slots: (0..partitions).map(|_| Slot::default()).collect(),
             left: Notify::new(),
+            changed: Notify::new(),
             is_closing: false.into(),
             last_given_up: None.into(),
         }
@@ -129,6 +132,8 @@ impl Ownership {
             slot.draining.store(false, Ordering::SeqCst);
             slot.suspended.store(false, Ordering::SeqCst);
             slot.claimed.store(session, Ordering::Release);
+            // The session may be over already.
+            self.changed.notify_waiters();
         }
     }
 
@@ -138,6 +143,7 @@ impl Ownership {
             && slot.claimed.swap(NONE, Ordering::AcqRel) != NONE
         {
             *self.last_given_up.lock() = Some(Instant::now());
+            self.changed.notify_waiters();
         }
     }
 
@@ -248,6 +254,7 @@ impl Ownership {
         self.of(partition).is_none_or(|slot| {
             *slot.on_drained.lock() = Some(on_drained);
             slot.draining.store(true, Ordering::SeqCst);
+            self.changed.notify_waiters();
             slot.calls.load(Ordering::SeqCst) == 0
         })
     }
@@ -288,7 +295,31 @@ impl Ownership {
     pub fn leave(&self, partition: i16) {
         if let Some(slot) = self.of(partition) {
             slot.leaving.store(true, Ordering::SeqCst);
+            self.changed.notify_waiters();
         }
+    }
+
+    /// Whether the partition is not ours, or is being given up.
+    #[must_use]
+    pub fn is_leaving(&self, partition: i16) -> bool {
+        self.held(partition).is_none() || self.is_draining(partition)
+    }
+
+    /// Waits until it [is leaving](Self::is_leaving). This is cancel safe.
+    ///
+    /// It does not watch the lease, whose renewals would wake every waiter. It relies on [`note_lease_over`](Self::note_lease_over).
+    pub async fn until_leaving(&self, partition: i16) {
+        loop {
+            let changed = self.changed.notified();
+            if self.is_leaving(partition) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    pub fn note_lease_over(&self) {
+        self.changed.notify_waiters();
     }
 
     /// Waits until no put or command is under way in a partition that is being given up.
@@ -318,6 +349,7 @@ impl Ownership {
 mod tests {
     use std::time::Duration;
 
+    use futures_util::FutureExt;
     use hqueue_coordination::embedded::EmbeddedCoordinator;
     use hqueue_storage::disk::RealDisk;
 
@@ -346,6 +378,26 @@ mod tests {
         ownership.gave_up(0);
         ownership.claimed(0, session);
         assert!(ownership.enter(0).is_some(), "claimed anew");
+    }
+
+    #[tokio::test]
+    async fn every_way_of_giving_a_partition_up_ends_the_wait_for_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let coordinator = EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap();
+        let lease = Lease::new(&coordinator);
+        let session = lease.session().unwrap();
+        let ownership = Ownership::new(lease, 2);
+        let drain = |ownership: &Ownership, partition| _ = ownership.drain(partition, Waker::noop().clone());
+        for give_up in [Ownership::leave, Ownership::gave_up, drain] {
+            ownership.claimed(0, session);
+            ownership.claimed(1, session);
+            let mut leaving = std::pin::pin!(ownership.until_leaving(0));
+            assert!(leaving.as_mut().now_or_never().is_none());
+            give_up(&ownership, 1);
+            assert!(leaving.as_mut().now_or_never().is_none());
+            give_up(&ownership, 0);
+            assert!(leaving.now_or_never().is_some());
+        }
     }
 
     #[tokio::test]

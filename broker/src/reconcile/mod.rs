@@ -98,7 +98,7 @@ impl Reconciler {
         scope.spawn_until_stop(watchdog::run(Arc::clone(&registry)));
         scope.spawn_until_stop(watchdog::sweep_records(Arc::clone(&registry), metadata.clone()));
         if let Placement::Pinned(cluster) | Placement::Shared(cluster) = &placement {
-            scope.spawn_until_stop(session::log_outages(lease.clone(), Arc::clone(&registry)));
+            scope.spawn_until_stop(session::report_outages(lease.clone(), Arc::clone(&registry)));
             scope.spawn_until_stop(session::track_members(Arc::clone(cluster), Arc::clone(&registry)));
         }
         if store.capabilities().is_shared {

@@ -5,12 +5,15 @@ use std::sync::Arc;
 use crate::catalog::{Queue, QueueRegistry};
 use crate::cluster::{Cluster, Lease};
 
-/// Logs when this broker's partitions go offline because its session may have expired, and when they recover.
-pub(super) async fn log_outages(lease: Lease, registry: Arc<QueueRegistry>) {
+/// Tells the queues when the session may have expired. Logs that their partitions go offline, and when they recover.
+pub(super) async fn report_outages(lease: Lease, registry: Arc<QueueRegistry>) {
     let claimed = |queue: &Arc<Queue>| (0..queue.partitions()).filter_map(|p| queue.ownership.claim_of(p)).count();
     let service = lease.service();
     loop {
         lease.over().await;
+        for queue in registry.queues() {
+            queue.ownership.note_lease_over();
+        }
         let counts: Vec<usize> = registry.queues().iter().map(claimed).filter(|count| *count > 0).collect();
         let queues = counts.len();
         let partitions = counts.iter().sum::<usize>();

@@ -22,6 +22,7 @@ use super::cluster::{BROKERS, Broker, Cluster, address, name};
 use super::history::{Label, SharedHistory};
 use super::seeds::{seeds, simulate};
 use super::world::host::{Host, millis};
+use crate::subscription::JOB_WAKEUPS;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -189,6 +190,22 @@ fn a_job_runs_again_only_after_its_worker_dies_or_its_time_is_up() {
         assert_eq!(scene.runs(), [2]);
         seconds(5).await;
         assert_eq!(scene.runs(), [3]);
+    });
+}
+
+#[test]
+fn running_jobs_are_not_polled() {
+    simulate(seeds(2), async || {
+        let (mut scene, _brokers) = Scene::new(1, &[("ordering", "key")], |_| HOUR).await;
+        scene.add_workers(1, 8).await;
+        scene.put(0..4, 1).await;
+        seconds(10).await;
+        let wakeups = JOB_WAKEUPS.get();
+        assert!(wakeups > 0);
+        seconds(60).await;
+        // The first sender of a stream shares its task's waker, so it is polled twice whenever that task dispatches.
+        assert!(JOB_WAKEUPS.get() - wakeups <= 60 / 3 * 2, "{} wakeups", JOB_WAKEUPS.get() - wakeups);
+        assert_eq!(scene.runs(), [1; 4]);
     });
 }
 

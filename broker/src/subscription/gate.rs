@@ -47,7 +47,12 @@ impl Gate {
 
     /// The broker is stopping, or is giving up the partition.
     pub fn is_leaving(&self, partition: i16) -> bool {
-        self.stop.is_cancelled() || self.ownership.held(partition).is_none() || self.ownership.is_draining(partition)
+        self.stop.is_cancelled() || self.ownership.is_leaving(partition)
+    }
+
+    /// Waits until it [is leaving](Self::is_leaving). This is cancel safe.
+    pub async fn until_leaving(&self, partition: i16) {
+        self.stop.run_until_cancelled(self.ownership.until_leaving(partition)).await;
     }
 
     pub fn is_open(&self, partition: i16) -> bool {

@@ -13,7 +13,7 @@ use super::context::SenderContext;
 use super::flight::Flight;
 use super::supervisor::{HUNG_AFTER, INTERRUPT_AFTER};
 use crate::subscription::outcome::Outcome;
-use crate::subscription::transport::Outgoing;
+use crate::subscription::transport::{Job, Outgoing};
 
 /// A call that takes longer than this gives up its memory if others need it.
 pub const SLOW_CALL: Duration = Duration::from_millis(100);
@@ -21,6 +21,8 @@ pub const SLOW_CALL: Duration = Duration::from_millis(100);
 const KEEP_BODIES: Duration = Duration::from_secs(1);
 /// A call that has freed its batch is checked less and less often. Each check can start a call beside it.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A push up to this size holds so little memory that it can wait for its first check until it becomes a job.
+const SMALL_PUSH_BYTES: usize = 16 << 10;
 
 pub struct Caller<'a, 'f> {
     flight: &'a mut Flight<'f>,
@@ -74,6 +76,8 @@ impl<'a, 'f> Caller<'a, 'f> {
         let progress = transport.write_progress();
         let mut sending = transport.send(&call);
         let mut is_slow = false;
+        let is_plain_job = endpoint.worker.is_some() && batch.bytes <= SMALL_PUSH_BYTES && !context.budget.is_contended();
+        let mut wait = if is_plain_job { Job::begins_in() } else { self.interval };
         let outcome = loop {
             // The shutdown signal has one lock for the whole broker, so only a slow call waits for it.
             let step = async {
@@ -83,7 +87,7 @@ impl<'a, 'f> Caller<'a, 'f> {
                     () = scope.abort.cancelled(), if is_slow => Outcome::Unsent("the broker stopped during the call".to_owned()),
                 }
             };
-            if let Some(outcome) = deadline.within(self.interval, step).await {
+            if let Some(outcome) = deadline.within(wait, step).await {
                 break outcome;
             }
             is_slow = true;
@@ -108,6 +112,7 @@ impl<'a, 'f> Caller<'a, 'f> {
                 break Outcome::GivenBack;
             }
             (self.flight.dispatch)();
+            wait = self.interval;
         };
         turn.set_slow(self.flight.active.trial.started.elapsed() >= SLOW_CALL);
         if self.abandoned == Some(Abandon::Stalled) {

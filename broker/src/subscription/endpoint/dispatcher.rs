@@ -1,5 +1,6 @@
 //! The tasks of a subscription's endpoints: one per busy socket, and those that open, test and close connections.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,13 +9,18 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::connections::Connection;
 use super::context::SenderContext;
+use super::failed_ping;
 use super::scheduler::{Start, Task};
 use super::sender::MessageSender;
 use super::server::Endpoint;
 use super::source::Source;
+use crate::subscription::transport::STREAM_TIMER_STEP;
+use crate::time::{Moment, aligned};
 
 /// How often `auto` reviews its extra connections. Another client of a full thread pool waits about this long for a thread.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
+/// Limits and backoffs lapse with time, which no other event may notice while every call of a worker is a long job.
+const DISPATCH_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub struct Dispatcher {
@@ -30,7 +36,9 @@ impl Dispatcher {
         match &endpoint {
             None => reporter.trouble.on_unreachable("the subscriber has no endpoint"),
             // Its next ping may be an hour away.
-            Some(endpoint) if endpoint.is_unreachable() => reporter.trouble.on_unreachable(&endpoint.reason()),
+            Some(endpoint) if endpoint.is_unreachable() && !endpoint.is_cut_off() => {
+                reporter.trouble.on_unreachable(&endpoint.reason())
+            }
             Some(_) => {}
         }
         endpoint
@@ -76,8 +84,14 @@ impl Dispatcher {
     }
 
     async fn run_stream(self: Arc<Self>, endpoint: Arc<Endpoint>) {
-        if let Some(task) = &endpoint.stream_task {
-            task.run(&endpoint.closed, |connection| self.run(&endpoint, connection)).await;
+        let Some(task) = &endpoint.stream_task else { return };
+        let mut senders = pin!(task.run(&endpoint.closed, |connection| self.run(&endpoint, connection)));
+        // Other calls dispatch whenever they are checked.
+        if endpoint.worker.is_none() {
+            return senders.await;
+        }
+        while timeout(aligned(DISPATCH_INTERVAL, STREAM_TIMER_STEP), &mut senders).await.is_err() {
+            self.dispatch(&endpoint);
         }
     }
 
@@ -103,7 +117,7 @@ impl Dispatcher {
                         MessageSender { context: &self.context, endpoint, connection: &mut connection, dispatch: &dispatch };
                     sender.serve(source, capacity, free_slots, &settings).await;
                 }
-                Task::Recover => _ = Box::pin(endpoint.closed.run_until_cancelled(self.recover(endpoint, &mut connection))).await,
+                Task::Recover => Box::pin(self.recover(endpoint, &mut connection)).await,
             }
         }
         endpoint.sender_exited.notify_waiters();
@@ -114,15 +128,21 @@ impl Dispatcher {
     }
 
     /// Waits as long as the endpoint has asked for. Otherwise pings it, and backs off if that fails.
+    ///
+    /// It returns early if the endpoint is closed. It is not cancel safe, because it may have a source's turn.
     async fn recover(&self, endpoint: &Arc<Endpoint>, connection: &mut Connection) {
         let SenderContext { group, reporter, .. } = &self.context;
         let retry_now = endpoint.retry_now.notified();
-        let deferred_until = endpoint.scheduler().health.deferred_until(Instant::now());
-        if let Some(until) = deferred_until {
-            let _ = timeout_at(until, retry_now).await;
-            return group.review(endpoint);
+        let paused_until = endpoint.scheduler().paused_until(Instant::now());
+        if let Some(until) = paused_until {
+            if endpoint.closed.run_until_cancelled(timeout_at(until, retry_now)).await.is_some() {
+                group.review(endpoint);
+            }
+            return;
         }
-        let error = match connection.transport.ping().await {
+        let began = Moment::now();
+        let Some(answer) = endpoint.closed.run_until_cancelled(connection.transport.ping()).await else { return };
+        let error = match answer {
             Ok(is_proof) => {
                 // A call that breaks an idle connection is resent at once. If this one were kept during a backoff, a handler that
                 // fails by closing it would get each attempt twice.
@@ -134,7 +154,9 @@ impl Dispatcher {
             }
             Err(error) => error,
         };
-        let is_sole = group.is_sole();
+        let is_cut_off = endpoint.is_cut_off();
+        // All webhooks wait for the same proxy, and must not go on waiting for an hour after its repair.
+        let is_sole = group.is_sole() && !is_cut_off;
         let (backoff, has_answered) = {
             let health = &mut endpoint.scheduler().health;
             (health.on_ping_failed(is_sole, fastrand::f64()), health.has_answered())
@@ -147,14 +169,15 @@ impl Dispatcher {
         group.review(endpoint);
         // Another endpoint's backoff may have ended in the meantime.
         group.reroute();
+        failed_ping::list(&self.context, endpoint, &error.reason, began).await;
         let waiting = endpoint.scheduler().ready.clone();
-        if !waiting.is_empty() {
+        if !waiting.is_empty() && !is_cut_off {
             reporter.trouble.on_unreachable(&error.reason);
         }
         for source in waiting {
             source.notify(Event::Evict);
         }
-        let _ = timeout(backoff, retry_now).await;
+        endpoint.closed.run_until_cancelled(timeout(backoff, retry_now)).await;
     }
 
     /// Opens an extra connection. For `auto`, the first such task stays to review the extra connections until none is left.

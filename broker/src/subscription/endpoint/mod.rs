@@ -22,6 +22,7 @@ mod connections;
 mod context;
 mod crew;
 mod dispatcher;
+mod failed_ping;
 mod flight;
 mod group;
 mod inquiry;
@@ -60,4 +61,6 @@ pub use set::EndpointSet;
 #[cfg(test)]
 pub use sharing::{IGNORES_TASKS, IGNORES_WORKERS};
 pub use source::{NoBatch, Slot, Source};
+#[cfg(test)]
+pub use supervisor::JOB_WAKEUPS;
 pub use worker_reports::WorkerReports;

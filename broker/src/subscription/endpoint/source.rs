@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
@@ -85,6 +86,9 @@ pub trait Source: Debug + Send + Sync {
 
     /// Whether the source was stopped or repositioned since the call began.
     fn is_obsolete(&self, batch: &Batch) -> bool;
+
+    /// Is ready once the call is interrupted or obsolete. Only the latest waker of a call is kept.
+    fn poll_recalled(&self, batch: &Batch, waker: &Waker) -> Poll<()>;
 
     /// Applies the end of a call. Returns true if its first message has used up its attempts and becomes a dead letter.
     fn complete(self: Arc<Self>, batch: Batch, outcome: &Outcome, reply: Reply) -> bool;

@@ -10,7 +10,18 @@
 //! | The last broker stops while the worker drains | gets most of the shutdown's time to finish, and is then released |
 //! | `--max-run-time` or its task's timeout passes | is cancelled |
 //! | An operator interrupts it | is cancelled and given back, which is no failure |
+//!
+//! A job that just runs is not woken. It waits for a report, for its time limit, and for these signals:
+//!
+//! | Signal | Cause |
+//! |---|---|
+//! | `Source::poll_recalled` | An interruption or cancellation, a seek, a new filter or ordering, or the end of the partition's worker |
+//! | `Gate::until_leaving` | A handover, a lost claim or session, or a shutdown |
+//! | `Settings::replaced` | New options, which may change its time limit |
+//!
+//! Between one of the first two and its end, which takes a few seconds at most, it is checked at intervals. So is a job whose stream is lost.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,16 +29,16 @@ use hqueue_delivery::{Event, HoldEvent, JOB_GRACE};
 use hqueue_protocol::duration;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::context::SenderContext;
+use super::context::{SenderContext, Settings};
 use super::flight::Flight;
 use super::lost_push::{Trace, trace};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::transport::{Ending, Job, Link, Lost, Report};
 
-/// How often a job is checked against its time limit and its partition. It bounds how late either is noticed.
+/// How often a job is checked while it is about to be cancelled or released, or its stream is lost. It bounds how late that is acted on.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Limits and backoffs lapse with time, which no other event may notice while every call is a long job.
-const DISPATCH_INTERVAL: Duration = Duration::from_secs(3);
+/// Under `auto`, a job that may become late is checked after this part of its age, so the checks become rare as it runs.
+const LATENESS_DIVISOR: u32 = 4;
 /// A job gets this long to finish before it is released, which spares the next owner its wait.
 const RELEASE_AFTER: Duration = Duration::from_secs(1);
 /// The same if its worker is going to exit before any other broker can hear of its result. It leaves one of a shutdown's 8 seconds.
@@ -37,6 +48,12 @@ const LAST_RELEASE_AFTER: Duration = Duration::from_secs(7);
 pub const HUNG_AFTER: Duration = Duration::from_secs(1);
 /// A call is not interrupted before this age while it may have other jobs. By then a worker has said which one it is running.
 pub const INTERRUPT_AFTER: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+thread_local! {
+    /// How often the supervisors on this thread have been polled while they waited.
+    pub static JOB_WAKEUPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
 
 pub struct Supervisor<'a>(pub Flight<'a>);
 
@@ -63,24 +80,29 @@ impl Supervisor<'_> {
     async fn await_result(&mut self, mut job: Job, mut age: Duration) -> Result<(Outcome, u32), Outcome> {
         let Flight { context, endpoint, .. } = self.0;
         let mut since = Instant::now();
-        let mut dispatched = since;
         let mut unwanted_since = None;
+        let mut is_late = false;
+        let mut settings = context.settings();
         self.0.batch.free_bodies();
         self.look_up_task(&job);
         self.note(&job);
+        (self.0.dispatch)();
+        // The result of an adopted job may be right behind its name, and has to be read before its age counts against it.
+        let mut is_polled = self.0.batch.is_adopted;
         loop {
-            let report = timeout(CHECK_INTERVAL, job.report(self.0.batch.messages, &mut self.0.batch.exchange)).await;
-            match report {
-                Ok(Ok(Report::Ended { outcome, acknowledged, trace })) => {
+            let wait = if is_polled { CHECK_INTERVAL } else { self.next_check(age.saturating_add(since.elapsed()), is_late) };
+            let signals = (!is_polled).then_some(&*settings);
+            match self.next_report(&mut job, wait, signals).await {
+                Some(Ok(Report::Ended { outcome, acknowledged, trace })) => {
                     self.0.batch.exchange.trace = trace;
                     break Ok((outcome, acknowledged));
                 }
-                Ok(Ok(Report::AcknowledgedFailure { consumed, error, trace })) => {
+                Some(Ok(Report::AcknowledgedFailure { consumed, error, trace })) => {
                     self.0.batch.exchange.acknowledged_error = Some(error);
                     self.0.batch.exchange.trace = trace;
                     break Ok((Outcome::Consumed(consumed), 0));
                 }
-                Ok(Ok(Report::Kept { consumed, kept })) => {
+                Some(Ok(Report::Kept { consumed, kept })) => {
                     if consumed > 0 {
                         since = Instant::now();
                         age = Duration::ZERO;
@@ -88,7 +110,7 @@ impl Supervisor<'_> {
                     self.0.keep(consumed, kept);
                     self.note(&job);
                 }
-                Ok(Err(lost)) => match self.find_again(&job, &lost, age.saturating_add(since.elapsed())).await? {
+                Some(Err(lost)) => match self.find_again(&job, &lost, age.saturating_add(since.elapsed())).await? {
                     Found::Running(found, named_age) => {
                         job = found;
                         self.look_up_task(&job);
@@ -96,9 +118,12 @@ impl Supervisor<'_> {
                     }
                     Found::Ended(outcome, acknowledged) => break Ok((outcome, acknowledged)),
                 },
-                Err(_) => {}
+                None => {}
             }
-            if (self.0.batch.messages == 1 || since.elapsed() >= INTERRUPT_AFTER) && self.0.source.is_interrupted(self.0.batch) {
+            // Before any option is read, so that a later change ends the next wait.
+            settings = context.settings();
+            let is_interrupted = self.0.source.is_interrupted(self.0.batch);
+            if is_interrupted && (self.0.batch.messages == 1 || since.elapsed() >= INTERRUPT_AFTER) {
                 job.handle.cancel(HUNG_AFTER).await;
                 break Err(Outcome::GivenBack);
             }
@@ -124,11 +149,47 @@ impl Supervisor<'_> {
                 job.handle.release();
                 break Err(Outcome::Moved);
             }
-            if endpoint.scheduler().flow.check_late(&mut self.0.active.measured) || dispatched.elapsed() >= DISPATCH_INTERVAL {
-                dispatched = Instant::now();
+            is_polled = is_interrupted || unwanted_since.is_some();
+            if endpoint.scheduler().flow.check_late(&mut self.0.active.measured) {
+                is_late = true;
                 (self.0.dispatch)();
             }
         }
+    }
+
+    /// How long a job of this age can be left alone.
+    fn next_check(&self, age: Duration, is_late: bool) -> Duration {
+        let time_left = self.time_limit().0.saturating_sub(age);
+        let may_add_call = !is_late && self.0.endpoint.slots().is_none();
+        if may_add_call { time_left.min(CHECK_INTERVAL.max(age / LATENESS_DIVISOR)) } else { time_left }
+    }
+
+    /// Returns `None` after `wait`. Given the `settings` that the job has seen, it also does so on any of the signals.
+    async fn next_report(&mut self, job: &mut Job, wait: Duration, settings: Option<&Settings>) -> Option<Result<Report, Lost>> {
+        let Flight { context, source, .. } = self.0;
+        let batch = &*self.0.batch;
+        let signal = async {
+            let Some(settings) = settings else { return std::future::pending().await };
+            let recalled = poll_fn(|cx| {
+                #[cfg(test)]
+                JOB_WAKEUPS.set(JOB_WAKEUPS.get() + 1);
+                source.poll_recalled(batch, cx.waker())
+            });
+            tokio::select! {
+                biased;
+                () = recalled => {}
+                () = context.gate.until_leaving(source.partition()) => {}
+                () = settings.replaced.cancelled() => {}
+            }
+        };
+        let mut succeeded_to = batch.exchange.succeeded_to;
+        let report = tokio::select! {
+            biased;
+            report = timeout(wait, job.report(batch.messages, &mut succeeded_to)) => report.ok(),
+            () = signal => None,
+        };
+        self.0.batch.exchange.succeeded_to = succeeded_to;
+        report
     }
 
     /// The policy of an adopted job is known once its worker has named it.

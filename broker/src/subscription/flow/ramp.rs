@@ -27,8 +27,16 @@ impl Ramp {
 
     /// The most pushes in flight. The number of additional ones doubles with each step.
     pub fn limit(self, now: Instant) -> u32 {
-        let steps = u32::try_from((now - self.began).as_millis() / STEP_TIME.as_millis()).unwrap_or(u32::MAX);
-        self.from.saturating_add(Self::FIRST_STEP.saturating_mul(2_u32.saturating_pow(steps)))
+        self.from.saturating_add(Self::FIRST_STEP.saturating_mul(2_u32.saturating_pow(self.steps(now))))
+    }
+
+    /// When the limit rises next, unless it allows all of these `slots`.
+    pub fn next_step(self, slots: u32, now: Instant) -> Option<Instant> {
+        (self.limit(now) < slots).then(|| self.began + STEP_TIME * (self.steps(now) + 1))
+    }
+
+    fn steps(self, now: Instant) -> u32 {
+        u32::try_from((now - self.began).as_millis() / STEP_TIME.as_millis()).unwrap_or(u32::MAX)
     }
 }
 
@@ -41,5 +49,7 @@ mod tests {
         let began = Instant::now();
         let limit = |millis| Ramp::new(1000, began).limit(began + Duration::from_millis(millis));
         assert_eq!([0, 299, 300, 900, 86_400_000].map(limit), [1256, 1256, 1512, 3048, u32::MAX]);
+        let step = |millis| Ramp::new(1000, began).next_step(2000, began + Duration::from_millis(millis));
+        assert_eq!([0, 300, 600].map(step), [Some(began + STEP_TIME), Some(began + 2 * STEP_TIME), None]);
     }
 }

@@ -3,10 +3,17 @@
 use std::time::Duration;
 
 use hqueue_protocol::generated::TPushFailure;
+use hqueue_protocol::id::MessageId;
 
 use super::frames::PushResult;
 use super::link::{Lost, PushHandle};
-use crate::subscription::outcome::{Exchange, Outcome};
+use crate::subscription::outcome::Outcome;
+use crate::time::aligned;
+
+/// A push that a worker has not answered after this long becomes a [`Job`].
+const JOB_AFTER: Duration = Duration::from_millis(250);
+/// Or up to this much earlier, which is still after a worker has given back the rest of a slow push at 200 ms.
+const JOB_AFTER_STEP: Duration = Duration::from_millis(25);
 
 /// What a result says about the messages of a push.
 #[derive(Debug, PartialEq, Eq)]
@@ -61,13 +68,18 @@ pub struct Job {
 }
 
 impl Job {
-    /// Waits for the next report on a push that now has this many messages, and notes its successes in `exchange`. This is cancel safe.
-    pub async fn report(&mut self, messages: u32, exchange: &mut Exchange) -> Result<Report, Lost> {
+    /// How long a push that is sent now has to be waited for until it becomes a job.
+    pub fn begins_in() -> Duration {
+        aligned(JOB_AFTER, JOB_AFTER_STEP)
+    }
+
+    /// Waits for the next report on a push that now has this many messages, and notes how far it has succeeded. This is cancel safe.
+    pub async fn report(&mut self, messages: u32, succeeded_to: &mut Option<MessageId>) -> Result<Report, Lost> {
         if let Some(report) = self.unread.take() {
             return Ok(report);
         }
         let result = self.handle.result().await?;
-        exchange.succeeded_to = result.succeeded_to;
+        *succeeded_to = result.succeeded_to;
         Ok(Report::of(result, messages))
     }
 }

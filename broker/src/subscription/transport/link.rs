@@ -16,7 +16,7 @@ use hqueue_protocol::generated::{TFinishedJobs, TRunningJob};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::frames::{Announcement, BrokerFrame, NamedJob, Push, PushResult, SkippedJob, read_consumer_frame};
 use super::results::Results;
@@ -25,7 +25,11 @@ use super::worker::Worker;
 use crate::memory::Reservation;
 use crate::refusal::Refusal;
 use crate::subscription::flow::{Ramp, Slots};
+use crate::time::aligned;
 
+/// The periodic timers of all streams are [`aligned`] to this. Together they wake the broker ten times a second, and each
+/// wakeup has only a part of the streams to serve.
+pub const STREAM_TIMER_STEP: Duration = Duration::from_millis(100);
 const MAX_CONSUMER_FRAME_BYTES: usize = 1 << 20;
 /// A frame takes no further push once it is this large.
 const FULL_FRAME_BYTES: usize = 256 << 10;
@@ -149,8 +153,14 @@ impl Link {
         self.has_news.notified().await;
     }
 
+    /// Waits until the worker states its slots, or a [`Ramp`] allows more of them.
     pub async fn slots_changed(&self) {
-        self.has_new_slots.notified().await;
+        let slots = self.slots.load(Relaxed).min(self.stated().unwrap_or(0));
+        let step = self.state.lock().ramp.and_then(|ramp| ramp.next_step(slots, Instant::now()));
+        match step {
+            Some(step) => _ = timeout_at(step, self.has_new_slots.notified()).await,
+            None => self.has_new_slots.notified().await,
+        }
     }
 
     /// The jobs that the worker has named, and that nobody has taken.
@@ -437,8 +447,10 @@ impl Link {
 
     async fn write(&self, writer: &mut FrameWriter, heartbeat: Duration) -> io::Result<()> {
         let mut deadline = Deadline::default();
+        let mut is_due = false;
         loop {
-            let is_due = deadline.within(heartbeat, self.has_output.notified()).await.is_none();
+            let wait = if is_due { aligned(heartbeat, STREAM_TIMER_STEP) } else { heartbeat };
+            is_due = deadline.within(wait, self.has_output.notified()).await.is_none();
             let (frame, is_last) = self.next_frame();
             if is_due || is_last || !frame.is_heartbeat() {
                 writer.write(frame.encode(), |stalled| self.should_give_up(&frame, stalled)).await?;

@@ -21,8 +21,6 @@ use super::link::{Link, Lost};
 use crate::subscription::outcome::{Outcome, UnclearFailure};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A push that a worker has not answered after this long becomes a [`Job`].
-const JOB_AFTER: Duration = Duration::from_millis(250);
 
 /// Where an endpoint's stream comes from.
 #[derive(Debug)]
@@ -145,7 +143,7 @@ impl Pusher {
         let is_job = job.is_some();
         let mut left = *call_timeout;
         let unread = loop {
-            let wait = if is_job { JOB_AFTER } else { left };
+            let wait = if is_job { Job::begins_in() } else { left };
             left = left.saturating_sub(wait);
             // Progress matters only if the push is lost or slow. Otherwise it would cost a wakeup for each job.
             let answer = self.deadline.within(wait, handle.result_beyond_progress(job.map(|job| job.messages))).await;

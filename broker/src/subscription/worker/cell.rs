@@ -172,6 +172,7 @@ impl StateGuard<'_> {
 impl Drop for StateGuard<'_> {
     fn drop(&mut self) {
         let Some(mut awake) = self.awake.take() else { return };
+        awake.state.wake_recalled();
         if !awake.state.can_rest() || (awake.is_busy && self.slot.woken.is_some_and(|woken| woken.elapsed() < BUSY_INTERVAL)) {
             self.slot.awake = Some(awake);
             return;

@@ -31,6 +31,7 @@ mod commands;
 mod context;
 mod dead_letters;
 mod expiry;
+mod job_wakers;
 mod progress;
 mod read;
 mod schedule;

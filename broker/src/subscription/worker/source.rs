@@ -1,6 +1,7 @@
 //! A worker as its endpoint's senders see it.
 
 use std::sync::Arc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
@@ -66,6 +67,7 @@ impl Source for SubscriptionWorker {
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
         let call = batch.call;
         let accepted = std::mem::take(&mut batch.exchange.accepted);
+        let broken = batch.exchange.broken.clone();
         let exchange = Exchange { acknowledged_error: None, trace: None, ..batch.exchange.clone() };
         let outcome = &Outcome::Consumed(count);
         let (ids, tally) = batch.ids_and_tally();
@@ -74,7 +76,8 @@ impl Source for SubscriptionWorker {
             let mut report = None;
             if let Some(rest) = state.call_mut(call) {
                 let ended = Call::ended(InFlightCall { last, ..rest.clone() }, outcome, true, ids, exchange);
-                report = Some(CallReport { call: ended, outcome, accepted, tally, is_partial: true, is_one_by_one: false });
+                report =
+                    Some(CallReport { call: ended, outcome, accepted, broken, tally, is_partial: true, is_one_by_one: false });
                 rest.first = next;
                 rest.attempts = 0;
                 rest.messages -= count;
@@ -134,8 +137,11 @@ impl Source for SubscriptionWorker {
     }
 
     fn is_obsolete(&self, batch: &Batch) -> bool {
-        let state = self.lock();
-        state.is_closed() || (!batch.is_redelivery && batch.call <= state.delivery.report().obsolete_to)
+        self.lock().is_obsolete(batch)
+    }
+
+    fn poll_recalled(&self, batch: &Batch, waker: &Waker) -> Poll<()> {
+        self.lock().poll_recalled(batch, waker)
     }
 
     fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) -> bool {
@@ -155,6 +161,7 @@ impl Source for SubscriptionWorker {
             && (is_redelivery || batch.own_attempts().is_some() || batch.is_last_attempt(&self.context.options()));
         let mut exchange = std::mem::take(&mut batch.exchange);
         let accepted = std::mem::take(&mut exchange.accepted);
+        let broken = std::mem::take(&mut exchange.broken);
         if !matches!(outcome, Outcome::Consumed(_)) || exchange.acknowledged_error.is_some() {
             exchange.topic = batch.first_topic();
         }
@@ -191,7 +198,8 @@ impl Source for SubscriptionWorker {
             let ended = state.end_call(call).map(|ended| Call::ended(ended, outcome, is_attempt, ids, exchange));
             let is_one_by_one = is_one_by_one || task.is_some();
             let tally = &mut batch.tally;
-            let mut report = ended.map(|call| CallReport { call, outcome, accepted, tally, is_partial: false, is_one_by_one });
+            let mut report =
+                ended.map(|call| CallReport { call, outcome, accepted, broken, tally, is_partial: false, is_one_by_one });
             state.note_consumed(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
             let event = Event::Completed { call, reply, error, time_left, task: task.unwrap_or_default() };
             state.handle_with(event, Circumstances::Call(&mut report));

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::task::{Poll, Waker};
 
 use hqueue_delivery::{Action, CallId, CallTable, Delivery, Demand, Event, How, Losses, Phase, Request, Stale};
 use hqueue_metadata::Checkpoint;
@@ -14,6 +15,7 @@ use super::backlog::Counting;
 use super::commands::CommandState;
 use super::dead_letters::Letters;
 use super::expiry::Expiry;
+use super::job_wakers::{JobWakers, Obsolete};
 use super::progress::{self, ProgressState};
 use super::read::Reading;
 use super::schedule::Scheduling;
@@ -38,6 +40,7 @@ pub(super) struct WorkerState {
     pub(super) commands: CommandState,
     pub(super) counting: Counting,
     calls: CallTable<InFlightCall>,
+    job_wakers: JobWakers,
     is_closed: bool,
     lookahead: Lookahead,
     cached_bytes: usize,
@@ -65,6 +68,7 @@ impl WorkerState {
             counting: Counting::default(),
             delivery,
             calls: CallTable::default(),
+            job_wakers: JobWakers::default(),
             is_closed: false,
             lookahead,
             cached_bytes: 0,
@@ -247,8 +251,35 @@ impl WorkerState {
     }
 
     pub(super) fn end_call(&mut self, call: CallId) -> Option<InFlightCall> {
+        self.job_wakers.remove(call);
         let ended = self.calls.remove(call)?;
         self.takeover.on_call_ended(call);
         Some(ended)
+    }
+
+    fn obsolete(&self) -> Obsolete {
+        Obsolete { is_closed: self.is_closed, up_to: self.delivery.report().obsolete_to }
+    }
+
+    pub(super) fn is_obsolete(&self, batch: &Batch) -> bool {
+        let Obsolete { is_closed, up_to } = self.obsolete();
+        is_closed || (!batch.is_redelivery && batch.call <= up_to)
+    }
+
+    pub(super) fn poll_recalled(&mut self, batch: &Batch, waker: &Waker) -> Poll<()> {
+        if self.is_obsolete(batch) || self.commands.interrupts(batch.call) {
+            return Poll::Ready(());
+        }
+        self.job_wakers.insert(batch.call, waker, self.obsolete());
+        Poll::Pending
+    }
+
+    /// Wakes those for whom [`poll_recalled`](Self::poll_recalled) may have become ready.
+    #[inline]
+    pub(super) fn wake_recalled(&mut self) {
+        if !self.job_wakers.is_empty() {
+            self.job_wakers.wake_all_if_changed(self.obsolete());
+            self.commands.for_each_interrupted(|call| self.job_wakers.wake(call));
+        }
     }
 }

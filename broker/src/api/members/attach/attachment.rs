@@ -16,7 +16,8 @@ use crate::catalog::{Change, Queue};
 use crate::cluster::Lease;
 use crate::memory::{ConsumerMemory, Reservation};
 use crate::refusal::Refusal;
-use crate::subscription::{ConsumerName, EndpointSpec, Link};
+use crate::subscription::{ConsumerName, EndpointSpec, Link, STREAM_TIMER_STEP};
+use crate::time::aligned;
 
 /// How often the grant and the assignment are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -118,7 +119,7 @@ impl Attachment {
     async fn follow(&self, mut share: Share, mut owners: Vec<String>) -> Refusal {
         let (mut is_stale, mut checks, mut connections) = (false, 0, self.connections);
         loop {
-            sleep(CHECK_INTERVAL).await;
+            sleep(aligned(CHECK_INTERVAL, STREAM_TIMER_STEP)).await;
             if let Err(refusal) = (self.authorize)() {
                 return refusal;
             } else if self.context.registry.get(self.name.queue.as_bytes()).is_none_or(|queue| queue.uid != self.queue.uid) {

@@ -117,7 +117,7 @@ impl Commands<'_> {
             let condemned = timeout_at(deadline, self.condemn(message, false)).await;
             let Ok(Ok(cancellation)) = condemned else { return Err(Uncancelled::MayBeRunning) };
             if let Some(cancellation) = cancellation {
-                cancellation.lock().is_durable = true;
+                self.recall(&cancellation);
             }
         }
         Ok(())

@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub(super) struct Cancellation {
     pub(super) running: Vec<Running>,
-    /// A restart would not send them again, so their calls may be cancelled.
+    /// A restart would not send them again, so their calls may be cancelled. Set it only under the lock of the worker's state,
+    /// whose release wakes those calls.
     pub(super) is_durable: bool,
     /// How many have finished first.
     pub(super) consumed: u64,
@@ -39,6 +40,16 @@ impl Cancellations {
             let cancellation = cancellation.lock();
             cancellation.is_durable && cancellation.running.iter().any(|message| message.call == call)
         })
+    }
+
+    /// Visits the calls that it [includes](Self::includes).
+    pub fn for_each_call(&self, mut visit: impl FnMut(CallId)) {
+        for cancellation in &self.0 {
+            let cancellation = cancellation.lock();
+            if cancellation.is_durable {
+                cancellation.running.iter().for_each(|message| visit(message.call));
+            }
+        }
     }
 
     #[inline]

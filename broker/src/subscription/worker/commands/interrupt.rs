@@ -143,7 +143,7 @@ impl Commands<'_> {
                 return Err(Uninterrupted::NotStored(failure.unwrap_or_else(|| "its checkpoint is not stored".to_owned())));
             }
         }
-        cancellation.lock().is_durable = true;
+        self.recall(cancellation);
         let running = || cancellation.lock().running.len() as u64;
         // The command reports what remains at the deadline.
         let _ = timeout_at(deadline, worker.until(|state| running() == 0 && remaining(state) == 0)).await;
@@ -152,6 +152,12 @@ impl Commands<'_> {
         let Cancellation { consumed, unstarted, .. } = *cancellation.lock();
         let messages = messages.saturating_sub(consumed);
         Ok(Interrupted { messages, running: in_calls.saturating_sub(consumed + unstarted), remaining: remaining.min(messages) })
+    }
+
+    /// Tells the senders to cancel its calls, which requires that a restart would not repeat them.
+    pub(super) fn recall(&self, cancellation: &Mutex<Cancellation>) {
+        let _state = self.0.lock();
+        cancellation.lock().is_durable = true;
     }
 
     /// Returns whether a restart would find the target condemned.

@@ -79,6 +79,10 @@ impl CommandState {
         self.cancellations.includes(call)
     }
 
+    pub fn for_each_interrupted(&self, visit: impl FnMut(CallId)) {
+        self.cancellations.for_each_call(visit);
+    }
+
     #[inline]
     pub fn observe(&mut self, event: &Event<'_>) {
         self.cancellations.observe(event);
