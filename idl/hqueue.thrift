@@ -1027,7 +1027,9 @@ struct TChangedJobs {
   /** If it is set, the call has to be repeated with this cursor. */
   3: optional string cursor,
   /** From retryJobs: how many of the jobs an operator had set aside with skip. */
-  4: optional i64 setAside
+  4: optional i64 setAside,
+  /** From retryJobs: dead jobs that were not retried, because they belong to an earlier subscriber of this name and the present match excludes them. */
+  5: optional i64 leftOut
 }
 
 /** A row of listJobsByState. Texts are cut to 256 bytes. The key and the arguments are left out for a caller that may not consume. */

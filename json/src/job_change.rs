@@ -37,6 +37,9 @@ pub struct ChangedJobs {
     /// For a retry, how many of the jobs an operator had set aside with `skip`.
     #[serde(skip_serializing_if = "Option::is_none")]
     set_aside: Option<i64>,
+    /// Present if dead jobs were not retried, because they belong to an earlier subscriber of this name and the present `match` excludes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    left_out: Option<i64>,
 }
 
 impl From<TChangedJobs> for ChangedJobs {
@@ -46,6 +49,7 @@ impl From<TChangedJobs> for ChangedJobs {
             exact: changed.exact.unwrap_or_default(),
             cursor: changed.cursor,
             set_aside: changed.set_aside,
+            left_out: changed.left_out,
         }
     }
 }

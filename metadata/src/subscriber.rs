@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut, Not};
 
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::key::key_hash;
 use serde::{Deserialize, Serialize};
 
@@ -34,9 +35,13 @@ pub struct SubscriberRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passed: Option<PassedMessages>,
     /// When the subscriber was added, in milliseconds since 1970, or 0 if that is unknown. It tells the subscriber from earlier ones
-    /// of its name. Clocks differ, so it is only compared for equality.
+    /// of its name. Clocks differ, so it is compared for equality wherever that is enough.
     #[serde(skip_serializing_if = "is_zero")]
     pub created: i64,
+    /// Set while it has the conditions on headers with which it was added. It is their hash, so it becomes void if an older broker
+    /// changes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_match: Option<String>,
     /// The time of the latest `resume`, in milliseconds since 1970. Each one raises it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_resume: Option<i64>,
@@ -94,6 +99,25 @@ impl SubscriberRecord {
         if named.is_empty() && self.operator_partitions { self.partitions.clone() } else { named.to_vec() }
     }
 
+    /// Marks the record as that of a subscriber that is added at this time.
+    pub fn set_created(&mut self, now_ms: i64) {
+        self.created = now_ms;
+        self.first_match = seal_match(&self.options.filter);
+    }
+
+    /// Whether it has conditions on headers, and is known never to have had others.
+    pub fn has_first_match(&self) -> bool {
+        self.first_match.is_some() && self.first_match == seal_match(&self.options.filter)
+    }
+
+    /// Replaces the filter. A later return to the first conditions does not restore [`has_first_match`](Self::has_first_match).
+    pub fn set_filter(&mut self, filter: Filter) {
+        self.options.filter = filter;
+        if !self.has_first_match() {
+            self.first_match = None;
+        }
+    }
+
     /// A sentence for `status`, and until when to show it, in milliseconds since the Unix epoch.
     pub fn warning(&self) -> Option<(&str, i64)> {
         self.warning.as_ref().map(|warning| (warning.text.as_str(), warning.until))
@@ -107,6 +131,10 @@ impl SubscriberRecord {
 /// `None` for the empty list, which is no filter.
 fn seal(topics: &[Vec<u8>]) -> Option<String> {
     topics.iter().map(|topic| key_hash(topic)).reduce(u64::wrapping_add).map(|hash| format!("{hash:x}"))
+}
+
+fn seal_match(filter: &Filter) -> Option<String> {
+    seal(&filter.headers.iter().map(|(name, value)| [name.as_bytes(), b"=", value].concat()).collect::<Vec<_>>())
 }
 
 impl Deref for SubscriberRecord {
@@ -142,6 +170,22 @@ mod tests {
             payload = record.to_payload();
             String::from_utf8(SubscriptionRecord::from_payload(&payload).unwrap().topics.concat()).unwrap()
         })
+    }
+
+    #[test]
+    fn any_change_of_the_headers_ends_the_first_match() {
+        let of = |customer: &str| Filter::default().header("hq-key", customer);
+        let mut record = SubscriberRecord::default();
+        record.set_filter(of("acme"));
+        record.set_created(1);
+        record.set_filter(of("acme").topic_prefix("invoice."));
+        assert!(SubscriberRecord::from_payload(&record.to_payload()).unwrap().has_first_match());
+        let mut changed_by_older_broker = record.clone();
+        changed_by_older_broker.options.filter = of("globex");
+        assert!(!changed_by_older_broker.has_first_match());
+        record.set_filter(Filter::default());
+        record.set_filter(of("acme"));
+        assert!(!record.has_first_match());
     }
 
     #[test]

@@ -23,6 +23,7 @@ use hqueue_protocol::stored::{PutBatch, StoredMessage, are_unknown_fields};
 use hqueue_protocol::text::shortened;
 use thrift::protocol::{TBinaryInputProtocol, TSerializable};
 
+use super::pending_format::RETRY;
 use crate::subscription::DeadLetter;
 
 const SUFFIX: &str = ".dlq";
@@ -52,6 +53,12 @@ pub fn dead_letter_queue(queue: &str) -> String {
 #[must_use]
 pub fn is_dead_letter_queue(name: &str) -> bool {
     name.ends_with(SUFFIX)
+}
+
+/// Whether a letter may have another value for this header than its message had.
+#[must_use]
+pub fn replaces_header(name: &str) -> bool {
+    [PARTITION, ID, TOPIC, ATTEMPTS, ERROR, TRACE, REMOVED, FIELDS, RETRY].contains(&name)
 }
 
 /// The partition and id that a message had before it was dead-lettered.

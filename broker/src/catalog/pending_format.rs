@@ -15,7 +15,7 @@ use hqueue_protocol::generated::TMessage;
 
 use super::letter_format::ATTEMPTS;
 
-const RETRY: &str = "hq-retry";
+pub(super) const RETRY: &str = "hq-retry";
 const SIGN: u8 = b'+';
 /// The numbers in `hq-retry`.
 const FIELDS: usize = 3;

@@ -16,6 +16,8 @@
 //!    sends again.
 //! 5. If it fails, the letter stays. The command reports how many failed, and the first error.
 //!
+//! Letters outlast their subscriber. `recipient` decides which of them a later one with that name may get.
+//!
 //! # A retry
 //!
 //! A retry is a redrive that the broker carries out by itself, with all the attempts of the job's task. `retries/` explains it.
@@ -23,6 +25,7 @@
 mod agenda;
 mod former;
 mod offers;
+mod recipient;
 mod redrive;
 mod retries;
 mod selection;

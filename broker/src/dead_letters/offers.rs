@@ -11,11 +11,12 @@ use hqueue_protocol::rpc::{OfferLetters, OfferLettersArgs, Redeliver, RedeliverA
 use hqueue_protocol::stored::{PutBatch, StoredSlice};
 use tokio::time::Instant;
 
+use super::recipient::{Recipient, WHY_LEFT_OUT, header};
 use super::selection::Letter;
 use crate::catalog::{Queue, letter_format};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
-use crate::subscription::{Commands, SubscriptionWorker, Unaccepted};
+use crate::subscription::{Commands, Subscription, SubscriptionWorker, Unaccepted};
 use crate::wire::{to_i32, wire_id};
 
 /// A broker before 0.1.3 replies only when its call to the subscriber has ended.
@@ -128,13 +129,18 @@ async fn offer_to_older(peer: &Peer, args: OfferLettersArgs) -> Result<TOffered,
 pub async fn offer_local(queue: &Queue, args: OfferLettersArgs) -> Result<TOffered, Refusal> {
     let OfferLettersArgs { subscriber, messages, wait_ms, withdraw, .. } = args;
     let wait = Duration::from_millis(wait_ms.try_into().unwrap_or_default()).min(MAX_WAIT);
+    let mut reply = TOffered::new(None, None, None, None, false);
     let mut offers = Vec::new();
-    for (partition, messages) in by_partition(messages, |message| message.partition_i_d.unwrap_or_default()) {
-        let worker = worker_of(queue, &String::from_utf8_lossy(&subscriber), partition)?;
+    for (partition, mut messages) in by_partition(messages, |message| message.partition_i_d.unwrap_or_default()) {
+        let subscription = queue.subscription(&String::from_utf8_lossy(&subscriber))?;
+        let recipient = Recipient::running(&subscription);
+        for message in messages.extract_if(.., |message| recipient.leaves_out_offer(|name| header(message, name))) {
+            note(&mut reply, origin_of(&message), Err(Unaccepted::Failed(format!("left out, because {WHY_LEFT_OUT}"))));
+        }
+        let worker = worker_in(&subscription, partition)?;
         let Some(slice) = slice_of(partition, messages)? else { continue };
         offers.push(async move { (partition, Commands(&worker).offer(slice, wait, withdraw).await) });
     }
-    let mut reply = TOffered::new(None, None, None, None, false);
     for (partition, offered) in join_all(offers).await {
         reply.moving = reply.moving.max(Some(offered.is_moving));
         for (id, result) in offered.results {
@@ -155,8 +161,14 @@ pub async fn redeliver_local(queue: &Queue, args: RedeliverArgs) -> Result<i32, 
 }
 
 pub(super) fn worker_of(queue: &Queue, subscriber: &str, partition: i16) -> Result<Arc<SubscriptionWorker>, Refusal> {
-    let worker = queue.subscription(subscriber)?.worker(partition);
-    worker.ok_or_else(|| Refusal::not_found(format!("subscriber {subscriber} does not read partition {partition}")))
+    worker_in(&*queue.subscription(subscriber)?, partition)
+}
+
+fn worker_in(subscription: &Subscription, partition: i16) -> Result<Arc<SubscriptionWorker>, Refusal> {
+    let name = &subscription.reporter().name;
+    subscription
+        .worker(partition)
+        .ok_or_else(|| Refusal::not_found(format!("subscriber {name} does not read partition {partition}")))
 }
 
 pub(super) fn slice_of(partition: i16, messages: Vec<TMessage>) -> Result<Option<StoredSlice>, Refusal> {

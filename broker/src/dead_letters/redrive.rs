@@ -10,7 +10,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use hqueue_metadata::SubscriptionConfig;
+use hqueue_metadata::SubscriberRecord;
 use hqueue_protocol::generated::{TDeadLetterID, TOffered, TRedriven};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use super::agenda::{Agenda, MAX_HELD, Origin};
 use super::offers::Owners;
+use super::recipient::{Recipient, WHY_LEFT_OUT};
 use super::selection::{Letter, Selection};
 use super::store;
 use crate::catalog::Queue;
@@ -72,7 +73,7 @@ impl Redrives {
         &self,
         router: &Router,
         queue: &Queue,
-        options: &SubscriptionConfig,
+        record: &SubscriberRecord,
         mut selection: Selection<'_>,
     ) -> Result<TRedriven, Refusal> {
         let mut totals = Totals::default();
@@ -80,13 +81,16 @@ impl Redrives {
         let Ok(_slot) = timeout(TIME_LIMIT, slot).await else {
             return Ok(totals.result(Some(selection.resumed_at().unwrap_or(selection.start))));
         };
-        let mut agenda = self.resume(&selection).unwrap_or_else(|| Agenda::new(options, selection.start));
+        let mut agenda = self.resume(&selection).unwrap_or_else(|| Agenda::new(&record.options, selection.start));
+        let recipient = Recipient::new(record);
         let mut owners = Owners::new(router, queue, selection.subscriber);
         let deadline = Instant::now() + TIME_LIMIT;
         let mut moved_at = Instant::now();
         let mut wait = SHORTEST_CYCLE;
         loop {
             totals.accepted += fill(&mut agenda, &mut selection).await?;
+            let left_out = take_out(&mut agenda, |letter| recipient.leaves_out(letter.stored_id, &letter.message)).len();
+            totals.left_out += left_out;
             if moved_at.elapsed() >= REDELIVERY_PATIENCE {
                 totals.obstacle.get_or_insert_with(|| NO_ANSWER.to_owned());
             }
@@ -94,8 +98,9 @@ impl Redrives {
             let letters = selection.letters;
             let replies = owners.offer(agenda.window().collect(), |letter| is_kept(letters, letter), wait, is_stopping).await;
             let mut cycle = totals.apply(&mut agenda, replies);
-            let gone = forget_removed(&mut agenda, letters);
-            cycle.has_results |= !gone.is_empty();
+            // A worker or another command may have removed some.
+            let gone = take_out(&mut agenda, |letter| !is_kept(letters, letter));
+            cycle.has_results |= !gone.is_empty() || left_out > 0;
             totals.accepted += count_accepted(letters, gone);
             store::remove(selection.letters, &cycle.accepted, Removal::Accepted).await?;
             let is_late = Instant::now() >= deadline;
@@ -157,10 +162,10 @@ fn is_kept(letters: &Queue, letter: &Letter) -> bool {
     letters.letters.as_ref().is_some_and(|index| index.id_of(&letter.key).is_some())
 }
 
-/// Takes the letters that a worker or another command has removed out of the window, and returns their ids.
-fn forget_removed(agenda: &mut Agenda, letters: &Queue) -> BTreeSet<MessageId> {
-    let removed = agenda.window().filter(|letter| !is_kept(letters, letter));
-    let origins: Vec<Origin> = removed.map(|letter| (letter.key.partition, letter.key.id)).collect();
+/// Takes these letters out of the window, and returns their ids.
+fn take_out(agenda: &mut Agenda, is_unwanted: impl Fn(&Letter) -> bool) -> BTreeSet<MessageId> {
+    let unwanted = agenda.window().filter(|letter| is_unwanted(letter));
+    let origins: Vec<Origin> = unwanted.map(|letter| (letter.key.partition, letter.key.id)).collect();
     origins.into_iter().filter_map(|origin| agenda.remove(origin)).map(|letter| letter.stored_id).collect()
 }
 
@@ -181,6 +186,8 @@ struct CycleResults {
 struct Totals {
     accepted: usize,
     failed: usize,
+    /// The letters of an earlier subscriber. They are reported as failed, which every client shows.
+    left_out: usize,
     /// Why the first letter failed.
     error: Option<String>,
     /// Why the subscriber cannot be called, which ends the redrive.
@@ -204,13 +211,18 @@ impl Totals {
     }
 
     fn result(self, resume_at: Option<MessageId>) -> TRedriven {
-        let error = self.obstacle.or(self.error);
+        let error = match (self.obstacle.or(self.error), self.left_out) {
+            (error, 0) => error,
+            // A client adds up the counts of several calls, but shows only one error.
+            (None, _) => Some(format!("left out, because {WHY_LEFT_OUT}")),
+            (Some(error), count) => Some(format!("{error}; at least {count} were left out, because {WHY_LEFT_OUT}")),
+        };
         TRedriven {
             accepted: Some(to_i32(self.accepted)),
             // A client that starts over instead of resuming would only repeat the failures.
             more: Some(resume_at.is_some() && error.is_none()),
             error,
-            failed: Some(to_i32(self.failed)),
+            failed: Some(to_i32(self.failed + self.left_out)),
             resume_i_d: resume_at.map(wire_id),
         }
     }

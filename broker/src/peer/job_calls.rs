@@ -99,6 +99,9 @@ pub struct ChangedLetters {
     pub count: u64,
     /// How many of them an operator had skipped.
     pub set_aside: u64,
+    /// The letters of an earlier subscriber that a retry has selected, but not changed.
+    #[serde(default)]
+    pub left_out: u64,
     pub left: Option<LetterRange>,
 }
 

@@ -17,7 +17,7 @@ use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
-use crate::stderr::say;
+use crate::stderr::{say, warn};
 use crate::stdout::stdout;
 use crate::{progress, values};
 
@@ -135,8 +135,12 @@ impl JobChange {
             self.confirm.ask(&format!("{} {what} in queue {queue} for subscriber {subscriber}", verb.present()))?;
             total = self.sweep(admin, verb, false).await?;
         }
+        if let Some(count) = total.left_out {
+            let jobs = counted(count, true, "dead job");
+            warn(format!("left out {jobs} of an earlier subscriber {subscriber}, which the present one's match excludes"));
+        }
         if self.connection.is_json() {
-            print_json(&ChangedJobs::from(TChangedJobs::new(total.jobs, total.is_exact, None, total.set_aside)))?;
+            print_json(&ChangedJobs::from(TChangedJobs::new(total.jobs, total.is_exact, None, total.set_aside, total.left_out)))?;
         } else if self.dry_run {
             writeln!(stdout(), "would {} {}", verb.infinitive(), total.describe(&selector))?;
         } else {
@@ -148,7 +152,7 @@ impl JobChange {
     /// Changes or counts the selected jobs, in as many requests as that takes.
     async fn sweep(&self, admin: &Admin, verb: Verb, dry_run: bool) -> Result<Total, Failure> {
         let bar = progress::messages(None, if dry_run { "found" } else { verb.past() });
-        let mut total = Total { jobs: 0, is_exact: true, set_aside: None };
+        let mut total = Total { jobs: 0, is_exact: true, set_aside: None, left_out: None };
         let mut next = Some(String::new());
         while let Some(cursor) = next {
             let step = self.request(admin, verb, cursor, dry_run).await;
@@ -188,6 +192,7 @@ struct Total {
     jobs: i64,
     is_exact: bool,
     set_aside: Option<i64>,
+    left_out: Option<i64>,
 }
 
 impl Total {
@@ -196,6 +201,9 @@ impl Total {
         self.is_exact &= step.exact == Some(true);
         if let Some(count) = step.set_aside {
             *self.set_aside.get_or_insert(0) += count;
+        }
+        if let Some(count) = step.left_out {
+            *self.left_out.get_or_insert(0) += count;
         }
     }
 
@@ -211,9 +219,9 @@ mod tests {
 
     #[test]
     fn one_lower_bound_makes_the_total_a_lower_bound() {
-        let mut total = Total { jobs: 0, is_exact: true, set_aside: None };
-        total.add(&TChangedJobs::new(3, false, None, 1));
-        total.add(&TChangedJobs::new(4, true, None, 2));
+        let mut total = Total { jobs: 0, is_exact: true, set_aside: None, left_out: None };
+        total.add(&TChangedJobs::new(3, false, None, 1, None));
+        total.add(&TChangedJobs::new(4, true, None, 2, None));
         let described = total.describe(&JobSelector::new(Some("mail".into()), None));
         assert_eq!(described, "at least 7 jobs of topic mail (including 3 that an operator had set aside on purpose)");
     }

@@ -7674,15 +7674,18 @@ pub struct TChangedJobs {
   pub cursor: Option<String>,
   /// From retryJobs: how many of the jobs an operator had set aside with skip.
   pub set_aside: Option<i64>,
+  /// From retryJobs: dead jobs that were not retried, because they belong to an earlier subscriber of this name and the present match excludes them.
+  pub left_out: Option<i64>,
 }
 
 impl TChangedJobs {
-  pub fn new<F1, F2, F3, F4>(jobs: F1, exact: F2, cursor: F3, set_aside: F4) -> TChangedJobs where F1: Into<Option<i64>>, F2: Into<Option<bool>>, F3: Into<Option<String>>, F4: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5>(jobs: F1, exact: F2, cursor: F3, set_aside: F4, left_out: F5) -> TChangedJobs where F1: Into<Option<i64>>, F2: Into<Option<bool>>, F3: Into<Option<String>>, F4: Into<Option<i64>>, F5: Into<Option<i64>> {
     TChangedJobs {
       jobs: jobs.into(),
       exact: exact.into(),
       cursor: cursor.into(),
       set_aside: set_aside.into(),
+      left_out: left_out.into(),
     }
   }
 }
@@ -7694,6 +7697,7 @@ impl TSerializable for TChangedJobs {
     let mut f_2: Option<bool> = Some(false);
     let mut f_3: Option<String> = None;
     let mut f_4: Option<i64> = None;
+    let mut f_5: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -7717,6 +7721,10 @@ impl TSerializable for TChangedJobs {
           let val = i_prot.read_i64()?;
           f_4 = Some(val);
         },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -7729,6 +7737,7 @@ impl TSerializable for TChangedJobs {
       exact: f_2,
       cursor: f_3,
       set_aside: f_4,
+      left_out: f_5,
     };
     Ok(ret)
   }
@@ -7755,6 +7764,11 @@ impl TSerializable for TChangedJobs {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.left_out {
+      o_prot.write_field_begin(&TFieldIdentifier::new("leftOut", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7767,6 +7781,7 @@ impl Default for TChangedJobs {
       exact: Some(false),
       cursor: Some("".to_owned()),
       set_aside: Some(0),
+      left_out: Some(0),
     }
   }
 }

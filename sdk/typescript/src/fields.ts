@@ -405,6 +405,7 @@ export const CHANGED_JOBS_JOBS = 1;
 export const CHANGED_JOBS_EXACT = 2;
 export const CHANGED_JOBS_CURSOR = 3;
 export const CHANGED_JOBS_SET_ASIDE = 4;
+export const CHANGED_JOBS_LEFT_OUT = 5;
 
 // TListedJob
 export const LISTED_JOB_STATUS = 1;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_metadata::SubscriberRecord;
 use hqueue_protocol::generated::{
     TDeadLetterID, TErrorCode, TExplanation, TKeptLetter, TMessageID, TOffered, TRedriven, TResent,
 };
@@ -158,12 +159,15 @@ impl MessageAdmin {
         from: Option<MessageId>,
     ) -> Result<TRedriven, Refusal> {
         let (queue, subscriber) = (self.broker.registry.find(queue).await?, String::from_utf8_lossy(subscriber));
-        let options = self.records.require(&queue, &subscriber).await?.options;
+        let record = match self.records.stored(&queue, &subscriber).await? {
+            Some(record) => record,
+            None => SubscriberRecord::from_consumer(self.records.require(&queue, &subscriber).await?),
+        };
         match self.dead_letters.locate(context.origin, &queue).await? {
             Location::Absent => Ok(TRedriven::new(0, false, None, 0, None)),
             Location::Local(letters) => {
                 let selection = Selection::new(&letters, &subscriber, ids, from)?;
-                self.redrives.run(&self.broker.router, &queue, &options, selection).await
+                self.redrives.run(&self.broker.router, &queue, &record, selection).await
             }
             Location::Remote(owner) => Ok(owner.dedicated(FORWARD_TIMEOUT).call::<M>(args).await?),
         }

@@ -202,7 +202,7 @@ impl SubscriptionAdmin {
         self.endpoints.prepare(queue.name.as_str(), name, &mut next, addresses, secrets, headers).await?;
         let change = |record: &mut SubscriberRecord| {
             (record.addresses, record.secrets) = (next.addresses.clone(), next.secrets);
-            record.options.filter.clone_from(&next.options.filter);
+            record.set_filter(next.options.filter.clone());
             record.passed.take_if(|_| confirms_filter);
             if let Some(topics) = &topics {
                 record.set_operator_topics(topics.clone());

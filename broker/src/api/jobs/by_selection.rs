@@ -151,7 +151,8 @@ impl Request {
         let has_more = delayed.is_some() || letters.left.is_some();
         let cursor = has_more.then(|| Cursor { verb, is_dry_run, delayed, letters: letters.left }.encode());
         let set_aside = (verb == Verb::Retry).then(|| to_i64(letters.set_aside));
-        TChangedJobs::new(jobs, !in_partitions.is_lower_bound, cursor, set_aside)
+        let left_out = (letters.left_out > 0).then(|| to_i64(letters.left_out));
+        TChangedJobs::new(jobs, !in_partitions.is_lower_bound, cursor, set_aside, left_out)
     }
 }
 

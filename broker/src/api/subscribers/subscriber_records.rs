@@ -255,7 +255,7 @@ impl SubscriberRecords {
     /// Writes a new record, after its checkpoints, and waits until the subscription runs on this broker.
     pub async fn create(&self, queue: &Queue, name: &str, record: &SubscriberRecord) -> Result<(), Refusal> {
         let mut stamped = record.clone();
-        stamped.created = Moment::now().0;
+        stamped.set_created(Moment::now().0);
         if !self.broker.metadata.create(&record_path(queue, name)?, &stamped).await? {
             return Err(already_exists(queue, name));
         }

@@ -15,6 +15,7 @@ use super::driver::PAGE_BYTES;
 use super::owners::Owners;
 use crate::catalog::letter_format::{self, Key, Removal};
 use crate::catalog::{PendingLetters, Queue, RetryMark};
+use crate::dead_letters::recipient::Recipient;
 use crate::dead_letters::{DeadLetters, Location, store};
 use crate::memory::{Budget, Tenant, cost};
 use crate::partition::{MessageScanner, TopicFilter};
@@ -80,10 +81,10 @@ impl DeadLetters {
         }
     }
 
-    /// Tells a subscriber from earlier ones of its name. Returns `None` if it does not exist.
-    pub(super) async fn subscriber_created(&self, queue: &str, subscriber: &str) -> Result<Option<i64>, Refusal> {
+    /// Returns `None` if the subscriber does not exist.
+    pub(super) async fn recipient(&self, queue: &str, subscriber: &str) -> Result<Option<Recipient>, Refusal> {
         let found = self.metadata.get::<SubscriberRecord>(&paths::subscriber(queue, subscriber)).await?;
-        Ok(found.map(|found| found.record.created))
+        Ok(found.map(|found| Recipient::new(&found.record)))
     }
 }
 
@@ -95,7 +96,15 @@ impl Command<'_> {
         // The driver may replace the letter between the read and the write.
         while let Some(id) = store::index_of(self.letters)?.any_id_of(&key) {
             let Some(letter) = store::read_many(self.letters, &[id], PAGE_BYTES).await?.pop().flatten() else { break };
-            if self.retry(vec![(id, letter)]).await? > 0 {
+            let recipient = self.recipient().await?.ok_or_else(|| self.no_subscriber())?;
+            if recipient.leaves_out(id, &letter) {
+                let name = self.subscriber;
+                let text = format!(
+                    "the job is not retried: it belongs to an earlier subscriber {name}, and the present one's match excludes it"
+                );
+                return Err(Refusal::new(TErrorCode::WRONG_STATE, text));
+            }
+            if self.retry(&recipient, vec![(id, letter)]).await? > 0 {
                 return Ok(1);
             } else if store::index_of(self.letters)?.any_id_of(&key) == Some(id) {
                 break;
@@ -104,14 +113,20 @@ impl Command<'_> {
         Ok(0)
     }
 
-    async fn retry(&self, mut letters: Vec<(MessageId, TMessage)>) -> Result<usize, Refusal> {
-        let created = self.shared.subscriber_created(self.queue.name.as_str(), self.subscriber).await?;
-        let subscriber_created = created.ok_or_else(|| Refusal::no_subscriber(self.queue.name.as_str(), self.subscriber))?;
+    async fn recipient(&self) -> Result<Option<Recipient>, Refusal> {
+        self.shared.recipient(self.queue.name.as_str(), self.subscriber).await
+    }
+
+    fn no_subscriber(&self) -> Refusal {
+        Refusal::no_subscriber(self.queue.name.as_str(), self.subscriber)
+    }
+
+    async fn retry(&self, recipient: &Recipient, mut letters: Vec<(MessageId, TMessage)>) -> Result<usize, Refusal> {
         let recent_ms = self.letters.store.now().earliest_ms.saturating_sub(UNCONFIRMED_MS);
         let recent = letters.iter().filter(|(id, letter)| id.timestamp > recent_ms && RetryMark::of(letter).is_none());
         let recent = recent.filter_map(|(_, letter)| letter_format::key(letter)).collect();
         Owners::new(&self.shared.router, self.subscriber).confirm(self.queue, recent).await?;
-        let mark = RetryMark { attempts: 0, due_ms: self.letters.store.now().earliest_ms, subscriber_created };
+        let mark = RetryMark { attempts: 0, due_ms: self.letters.store.now().earliest_ms, subscriber_created: recipient.created };
         for (_, letter) in &mut letters {
             RetryMark::take(letter);
             mark.put_on(letter);
@@ -138,12 +153,17 @@ impl Command<'_> {
             let Some(last) = slices.last().map(|slice| slice.last) else { return Ok(changed) };
             let stored = slices.iter().flat_map(StoredSlice::messages).flatten();
             let selected = stored.filter(|letter| self.selects(verb, selector, letter));
-            let letters: Vec<_> = selected.filter_map(|letter| Some((letter.id, letter_format::decode(&letter).ok()?))).collect();
+            let mut letters: Vec<_> =
+                selected.filter_map(|letter| Some((letter.id, letter_format::decode(&letter).ok()?))).collect();
+            let recipient = if verb == Verb::Retry && !letters.is_empty() { self.recipient().await? } else { None };
+            if let Some(recipient) = &recipient {
+                changed.left_out += letters.extract_if(.., |(id, letter)| recipient.leaves_out(*id, letter)).count() as u64;
+            }
             let errors = letters.iter().map(|(_, letter)| letter_format::attempts_and_error(letter).1);
             changed.set_aside += errors.filter(|error| letter_format::is_set_aside(error)).count() as u64;
             let count = match verb {
                 _ if is_dry_run || letters.is_empty() => letters.len(),
-                Verb::Retry => self.retry(letters).await?,
+                Verb::Retry => self.retry(&recipient.ok_or_else(|| self.no_subscriber())?, letters).await?,
                 Verb::Cancel => self.cancel(&letters).await?,
             };
             changed.count += count as u64;

@@ -171,7 +171,7 @@ impl<'a> Driver<'a> {
         let found = self.read(letters, unsent).await?;
         if found.iter().any(|(.., letter)| RetryMark::of(letter).map(|mark| mark.subscriber_created) != created) {
             // This broker may be behind the one that has stored the letter.
-            created = self.shared.subscriber_created(self.queue, self.subscriber).await?;
+            created = self.shared.recipient(self.queue, self.subscriber).await?.map(|recipient| recipient.created);
         }
         let mut offers = Vec::new();
         let mut orphans = Vec::new();

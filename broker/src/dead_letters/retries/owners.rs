@@ -11,6 +11,7 @@ use hqueue_protocol::stored::StoredSlice;
 use crate::catalog::Queue;
 use crate::catalog::letter_format::{Key, Origin as JobOrigin};
 use crate::dead_letters::offers::{by_partition, worker_of};
+use crate::dead_letters::recipient::Recipient;
 use crate::peer::job_calls::{AttemptEnding, Attempted, IdsByPartition, OfferRetries, OfferedAttempt};
 use crate::peer::{Access, Origin, Peer, Route, Router, ask};
 use crate::refusal::Refusal;
@@ -135,12 +136,13 @@ async fn offer_in(queue: &Queue, subscriber: &str, partition: i16, offers: Vec<O
         return vec![Attempted::Untried; offers.len()];
     };
     let ids: Vec<_> = offers.iter().map(|offer| offer.id).collect();
+    let recipient = Recipient::running(&subscription);
+    let is_left_out =
+        |slice: &StoredSlice| slice.messages().flatten().any(|message| recipient.leaves_out_offer(|name| message.header(name)));
     let read = |offer: OfferedAttempt| {
-        RetryOffer::new(
-            offer.id,
-            Retry::new(offer.letter, offer.attempts, offer.waits),
-            StoredSlice::from_stored(offer.stored).ok().flatten(),
-        )
+        // Without its message, the offer is absent. The driver then reads the letter again, and finds that its subscriber is gone.
+        let message = StoredSlice::from_stored(offer.stored).ok().flatten().filter(|slice| !is_left_out(slice));
+        RetryOffer::new(offer.id, Retry::new(offer.letter, offer.attempts, offer.waits), message)
     };
     let progress = Commands(&worker).offer_retries(offers.into_iter().map(read).collect()).await;
     let answer = |(id, progress)| match progress {

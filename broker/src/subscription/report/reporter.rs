@@ -1,6 +1,6 @@
 //! A subscription's name, counters, history and last error. They outlive changes of its options.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
@@ -62,6 +62,8 @@ pub struct Reporter {
     pub options_notice: Notice,
     /// How often a command has moved its checkpoints on this broker.
     pub seeks: AtomicU64,
+    /// A copy of `SubscriberRecord::has_first_match`.
+    pub has_first_match: AtomicBool,
     error_lines: LogGate,
 }
 
@@ -84,6 +86,7 @@ impl Reporter {
             expiry_notice: Notice::default(),
             options_notice: Notice::default(),
             seeks: AtomicU64::default(),
+            has_first_match: AtomicBool::default(),
             error_lines: LogGate::new(LOG_INTERVAL),
         }
     }

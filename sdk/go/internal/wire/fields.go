@@ -493,6 +493,7 @@ const (
 	ChangedJobsExact    = 2
 	ChangedJobsCursor   = 3
 	ChangedJobsSetAside = 4
+	ChangedJobsLeftOut  = 5
 )
 
 // TListedJob

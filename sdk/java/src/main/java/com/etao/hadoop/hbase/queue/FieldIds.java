@@ -409,6 +409,7 @@ final class FieldIds {
   static final int CHANGED_JOBS_EXACT = 2;
   static final int CHANGED_JOBS_CURSOR = 3;
   static final int CHANGED_JOBS_SET_ASIDE = 4;
+  static final int CHANGED_JOBS_LEFT_OUT = 5;
 
   // TListedJob
   static final int LISTED_JOB_STATUS = 1;
