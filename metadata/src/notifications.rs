@@ -26,6 +26,10 @@ pub struct Notifications {
     /// Oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unsent: Vec<Notification>,
+    /// When the message was accepted that ended the last outage, in milliseconds since 1970. It tells a restarted broker that the
+    /// messages which still fail have been overtaken.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovered: Option<i64>,
 }
 
 /// The time since a message was tried, in which none was accepted.
@@ -65,7 +69,7 @@ impl Outage {
 impl Notifications {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.outage.is_none() && self.unsent.is_empty()
+        self.outage.is_none() && self.unsent.is_empty() && self.recovered.is_none()
     }
 
     /// Whether another outage can be announced.
@@ -104,7 +108,10 @@ impl Notifications {
 
     /// Forgets an outage that was not announced.
     pub fn dismiss(&mut self) {
-        self.outage.take_if(|outage| !outage.is_announced);
+        if self.outage.take_if(|outage| !outage.is_announced).is_some() {
+            // No success has followed its failures, so their messages may begin another outage.
+            self.recovered = None;
+        }
     }
 
     /// Adds `subscriber.paused`. If there is no room, it replaces the earlier ones.

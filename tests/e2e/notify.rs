@@ -68,6 +68,51 @@ fn an_outage_has_one_event_of_each_kind_across_a_crash() {
 }
 
 #[test]
+fn a_message_that_keeps_failing_begins_one_outage_also_across_a_restart() {
+    let mut broker = start();
+    let receiver = Receiver::start(|_, request| status(if request.body == "good" { "204" } else { "500" }));
+    let options = [&OPTIONS[..], &[("ordering", "none"), ("max-attempts", "1000000")]].concat();
+    broker.subscribe("q", "s", &receiver.url(), &options);
+    broker.put("q", 0, &["bad"]);
+    events(&broker, 1);
+    broker.put("q", 1, &["good"]);
+    events(&broker, 2);
+    for (count, witness) in [(3, "before"), (4, "after")] {
+        receiver.wait_for(receiver.requests().len() + 3);
+        // A wrong event would be due before that of this subscriber, which has no endpoint.
+        broker.run(&["add_subscriber", "q", witness, "--from=earliest", "--notify=Ops", "--notify-after=2s"]).text();
+        assert_eq!(field(&events(&broker, count), "subscriber")[2..], ["before", "after"][..count - 2]);
+        broker.stop();
+        broker.restart();
+    }
+    broker.put("q", 1, &["also bad"]);
+    let events = events(&broker, 5);
+    assert_eq!((field(&events, "subscriber")[4], field(&events, "topic")[4]), ("s", FAILING));
+}
+
+#[test]
+fn a_customer_who_adds_a_topic_is_only_a_notice() {
+    let broker = start();
+    let receiver = Receiver::start(|_, _| status("204"));
+    broker.run(&["add_subscriber", "q", "s", "--address", &receiver.url(), "--topic=paid", "--notify=Ops"]).text();
+    for topic in ["created", "paid"] {
+        broker.run(&["put", "q", "--partition=0", "--topic", topic, "v"]).text();
+    }
+    receiver.wait_for(1);
+    broker.wait_for_no_lag("q", "s");
+    broker.run(&["set_subscriber", "q", "s", "--topic=paid", "--topic=created"]).text();
+    let severities = || -> Vec<_> {
+        let problems = broker.subscription("q", "s").0.problems.into_iter().flatten();
+        problems.filter(|problem| format!("{problem:?}").contains("widened")).filter_map(|problem| problem.severity).collect()
+    };
+    wait("the skipped message is found", PATIENCE, || !severities().is_empty());
+    assert_eq!(severities(), ["notice"]);
+    broker.run(&["status", "--check"]).text();
+    broker.run(&["set_subscriber", "q", "s", "--notify="]).text();
+    wait("it is a warning without the option", PATIENCE, || severities() == ["warning"]);
+}
+
+#[test]
 fn an_endpoint_that_comes_late_and_defers_is_not_failing() {
     let broker = start();
     let deferring = Receiver::start(|_, _| status("429\r\nwebhook-delivery: defer-message"));

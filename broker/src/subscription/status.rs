@@ -14,7 +14,7 @@ use parking_lot::{Mutex, RwLock};
 use super::endpoint::EndpointGroup;
 use super::problems;
 use super::worker::{SubscriptionWorker, Summary, WorkerContext};
-use crate::problem::Kind;
+use crate::problem::{Kind, Severity};
 
 /// The most blocked keys that `status` lists.
 const MAX_BLOCKED_KEYS: usize = 100;
@@ -111,12 +111,19 @@ impl Status<'_> {
         let mut all = self.conditions.problems.lock().clone();
         for (kind, notice) in [
             (Kind::Settings, reporter.stored_notice.get()),
-            (Kind::Settings, reporter.passed_notice.get()),
             (Kind::Settings, reporter.pull_notice.get()),
             (Kind::Storage, reporter.record_notice.get()),
             (Kind::TaskExpired, reporter.expiry_notice.get()),
         ] {
             all.extend(notice.map(|text| kind.problem(text)));
+        }
+        if let Some(text) = reporter.passed_notice.get() {
+            let mut problem = Kind::Settings.problem(text);
+            // A customer who adds an event type does not expect its earlier events.
+            if reporter.is_customer() {
+                Severity::Notice.assign(&mut problem);
+            }
+            all.push(problem);
         }
         if !endpoints.is_empty() {
             all.extend(problems::of_endpoints(&endpoints));

@@ -15,6 +15,7 @@ use crate::catalog::Queue;
 use crate::refusal::Refusal;
 use crate::subscription::{Observed, SubscriberKey, Subscription};
 use crate::time::Moment;
+use crate::wire::to_i64;
 
 #[derive(Debug)]
 pub(super) struct Recorder {
@@ -96,7 +97,14 @@ impl Recorder {
                 Instant::now().checked_sub(ago).into_iter().for_each(|at| trouble.on_accepted_elsewhere(at));
                 Ok(())
             }
-            Action::Recover => self.update(case, |record| is_same(&record.notifications), Notifications::recover).await,
+            Action::Recover(ago) => {
+                let accepted_ms = Moment::now().0.saturating_sub(to_i64(ago.as_millis()));
+                let recover = |notifications: &mut Notifications| {
+                    notifications.recover();
+                    notifications.recovered = Some(accepted_ms);
+                };
+                self.update(case, |record| is_same(&record.notifications), recover).await
+            }
             Action::Dismiss => {
                 streak.iter().for_each(|streak| trouble.dismiss(streak));
                 if stored.outage.is_none() {
@@ -147,7 +155,7 @@ impl Case {
         let gate = subscription.gate();
         let facts = Facts {
             notify_after: subscription.options().notify_after(),
-            is_suspended: gate.is_paused() || gate.is_disabled(),
+            is_suspended: gate.is_paused() || gate.is_disabled() || subscription.is_cut_off(),
             has_room: seen.stored.has_room(),
             outage: seen.stored.outage.as_ref().map(|outage| StoredOutage {
                 lasted: outage.lasted(),

@@ -1,6 +1,7 @@
 //! Decides when an outage begins, is announced and ends. It does no I/O and reads no clock.
 //!
 //! An outage is that a message was tried and none has been accepted since. What has become of that message does not matter.
+//! `OutageWatch` leaves out the failures of a message that had already failed before the latest success.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ const CLOCK_TOLERANCE: u32 = 100;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
     pub(super) notify_after: Duration,
-    /// It is paused, or its queue is disabled.
+    /// It is paused, its queue is disabled, or the broker's proxy is down.
     pub(super) is_suspended: bool,
     /// The record can take another `subscriber.failing`.
     pub(super) has_room: bool,
@@ -48,8 +49,8 @@ pub(super) enum Action {
     Confirm,
     /// The decision depends on when any broker last had a message accepted.
     Ask,
-    /// A message was accepted during the stored outage.
-    Recover,
+    /// A message was accepted during the stored outage, this long ago.
+    Recover(Duration),
     /// The failures do not count, because delivery is suspended or there was nothing to send.
     Dismiss,
     /// The failures count only from the message that was accepted this long ago.
@@ -66,17 +67,19 @@ impl StoredOutage {
     }
 
     /// The message that was accepted just before the outage must not seem to be part of it.
-    fn includes(self, ago: Option<Duration>) -> bool {
-        ago.is_some_and(|ago| ago < self.age() - self.age() / CLOCK_TOLERANCE)
+    fn recovery(self, accepted_ago: Option<Duration>) -> Option<Action> {
+        accepted_ago.filter(|ago| *ago < self.age() - self.age() / CLOCK_TOLERANCE).map(Action::Recover)
     }
 }
 
 /// The first decision, which costs nothing.
 pub(super) fn alone(facts: Facts) -> Action {
+    if let Some(recovery) = facts.outage.and_then(|outage| outage.recovery(facts.accepted_ago)) {
+        return recovery;
+    }
     let step = facts.notify_after / STEPS;
     match (facts.outage, facts.failing_for) {
         (None, None) => Action::Rest,
-        (Some(outage), _) if outage.includes(facts.accepted_ago) => Action::Recover,
         (Some(outage), _) if outage.is_announced => Action::Rest,
         _ if facts.is_suspended => Action::Dismiss,
         // Marking an event as sent changes the record.
@@ -92,8 +95,7 @@ pub(super) fn alone(facts: Facts) -> Action {
 pub(super) fn after_census(facts: Facts, accepted_ago: Option<Duration>) -> Action {
     let store = |lasted| Action::Store { lasted, is_due: lasted >= facts.notify_after };
     match (facts.outage, facts.failing_for) {
-        (Some(outage), _) if outage.includes(accepted_ago) => Action::Recover,
-        (Some(outage), _) => store(outage.age()),
+        (Some(outage), _) => outage.recovery(accepted_ago).unwrap_or_else(|| store(outage.age())),
         (None, Some(failing_for)) => accepted_ago.filter(|ago| *ago < failing_for).map_or(store(failing_for), Action::Shorten),
         (None, None) => Action::Rest,
     }
@@ -102,7 +104,7 @@ pub(super) fn after_census(facts: Facts, accepted_ago: Option<Duration>) -> Acti
 /// What to record before a stop. Nobody is asked: a broker that has had a message accepted since then ends the outage unannounced.
 pub(super) fn at_stop(facts: Facts) -> Option<Action> {
     match (alone(facts), facts.outage, facts.failing_for) {
-        (Action::Recover, ..) => Some(Action::Recover),
+        (recovery @ Action::Recover(_), ..) => Some(recovery),
         (Action::Wait | Action::Ask, None, Some(lasted)) if facts.is_confirmed => Some(Action::Store { lasted, is_due: false }),
         _ => None,
     }
@@ -161,13 +163,13 @@ mod tests {
         assert_eq!(after_census(failing(500), Some(secs(3))), Shorten(secs(3)));
         assert_eq!(after_census(failing(500), Some(secs(50))), Shorten(secs(50)));
         assert_eq!(after_census(failing(20), Some(secs(50))), Store { lasted: secs(20), is_due: false });
-        assert_eq!(after_census(stored(310, 90, false), Some(secs(300))), Recover);
+        assert_eq!(after_census(stored(310, 90, false), Some(secs(300))), Recover(secs(300)));
     }
 
     #[test]
     fn only_a_message_after_the_start_ends_an_outage() {
         let with = |ago| alone(Facts { accepted_ago: Some(secs(ago)), ..stored(400, 100, true) });
-        assert_eq!([0, 490, 499, 600].map(with), [Recover, Recover, Rest, Rest]);
+        assert_eq!([0, 490, 499, 600].map(with), [Recover(secs(0)), Recover(secs(490)), Rest, Rest]);
     }
 
     #[test]
@@ -179,6 +181,6 @@ mod tests {
     #[test]
     fn a_full_record_still_takes_a_recovery() {
         let full = |facts| alone(Facts { has_room: false, accepted_ago: Some(secs(200)), ..facts });
-        assert_eq!([failing(100), stored(400, 1, true)].map(full), [Rest, Recover]);
+        assert_eq!([failing(100), stored(400, 1, true)].map(full), [Rest, Recover(secs(200))]);
     }
 }

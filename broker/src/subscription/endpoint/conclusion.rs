@@ -41,13 +41,15 @@ pub async fn conclude(
     }
     let is_excused = match outcome {
         Outcome::Deferred { .. } => true,
+        Outcome::Unsent(_) => endpoint.is_cut_off(),
         Outcome::Busy { .. } | Outcome::Rejected(_) => context.options().notifies_only_on_errors(),
         _ => false,
     };
     if is_excused {
         context.reporter.trouble.on_excused();
     } else if outcome.is_failure() {
-        context.reporter.trouble.on_call_failed(outcome.error().unwrap_or("the endpoint is busy"));
+        let repeated = (acknowledged == 0 && is_repeated_failure(context, &batch, outcome)).then_some(batch.first);
+        context.reporter.trouble.on_call_failed(outcome.error().unwrap_or("the endpoint is busy"), repeated);
     }
     if let Outcome::Consumed(count) = outcome {
         group.on_consumed(endpoint, active, batch.tasks_of(*count));
@@ -55,6 +57,8 @@ pub async fn conclude(
         group.on_consumed(endpoint, active, batch.tasks_of(acknowledged));
         Arc::clone(source).acknowledge(&mut batch, acknowledged);
     }
+    // The address, a header or a secret has changed during the request, which would have ended the wait.
+    batch.exchange.retry_after.take_if(|_| endpoint.closed.is_cancelled() && !context.scope.stop.is_cancelled());
     let task = if outcome.is_failure() { group.judged_task(&batch) } else { None };
     let _claim = inquire(context, endpoint, partition, task, &mut batch, outcome).await;
     group.end_call(endpoint, source, active, batch, task, outcome);
@@ -63,6 +67,14 @@ pub async fn conclude(
         context.watch_owners();
     }
     group.review(endpoint);
+}
+
+/// Whether the call has reached the endpoint with only one message, which had failed before in a way that counts for `--notify`.
+fn is_repeated_failure(context: &SenderContext, batch: &Batch, outcome: &Outcome) -> bool {
+    // Busy answers set `since` too, but are not among the `failures`.
+    let was_busy = batch.suspicion.since.is_some() && !context.options().notifies_only_on_errors();
+    let has_failed = batch.suspicion.failures > 0 || was_busy || batch.is_redelivery || batch.is_retry;
+    has_failed && batch.messages == 1 && !matches!(outcome, Outcome::Unsent(_))
 }
 
 /// Asks the other brokers about a failure, unless this one has evidence of its own.

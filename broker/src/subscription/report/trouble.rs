@@ -2,19 +2,29 @@
 //!
 //! It has no task or timer. When something has to be decided, it adds the subscriber to a [`Watchlists`]. Only the locks of those are
 //! taken while its own is held.
+//!
+//! A message that fails again begins no outage if another one has been accepted since its first failure. No message remembers when
+//! that was, and none has to: a first failure always begins or joins a [`Streak`], which a success ends. So a repeated failure that finds
+//! no streak has been *overtaken*. A pause or a crash also ends a streak, so there has to be a known success after the message was put.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use hqueue_metadata::Notifications;
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::text::sanitized;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::watchlist::{SubscriberKey, Watchlists};
+use crate::time::Moment;
 use crate::webhook::without_excerpt;
+use crate::wire::to_i64;
 
 /// Holds a URL and a status. A subscriber's record can have more than a dozen errors.
 const MAX_ERROR_BYTES: usize = 400;
+/// The stored time of a success is late by a round trip or so. A failure that follows that success at once must not seem to precede it.
+const STORED_TIME_ERROR: Duration = Duration::from_millis(100);
 
 /// The state exists only while the subscriber has the option.
 #[derive(Debug, Default)]
@@ -27,6 +37,23 @@ struct State {
     seen: Observed,
     /// Why the oldest unsent event could not be put.
     warning: Option<String>,
+    successes: Successes,
+}
+
+/// The latest known successes. They are forgotten if failures end without one.
+#[derive(Debug, Default)]
+struct Successes {
+    /// On this broker, or on one that it has asked.
+    seen: Option<Instant>,
+    /// From the subscriber's record, in milliseconds since 1970.
+    stored_ms: Option<i64>,
+}
+
+impl Successes {
+    fn follow_put_of(&self, id: MessageId) -> bool {
+        let seen_ms = self.seen.map(|at| Moment::now().0.saturating_sub(to_i64(at.elapsed().as_millis())));
+        seen_ms.max(self.stored_ms) >= Some(id.timestamp)
+    }
 }
 
 /// A snapshot. Its times are monotonic, so a step of the wall clock changes no decision.
@@ -45,20 +72,64 @@ pub struct Observed {
 pub struct Streak {
     pub since: Instant,
     pub failures: u64,
-    /// When a call last failed during it, as opposed to there being no endpoint to call.
+    /// When a message last failed for the first time during it.
     call_failed_at: Option<Instant>,
+    /// In its latest failure, there was no endpoint to call.
+    is_unreachable: bool,
     /// A message was at stake: a call has failed, or messages were found to be waiting.
     pub is_confirmed: bool,
     /// The latest error, without a response body.
     pub error: String,
 }
 
-impl Streak {
-    /// Forgets what happened up to `at`. Without a later call, it continues only if messages still wait.
-    fn restart(&mut self, at: Instant) {
-        self.since = self.since.max(at);
-        self.call_failed_at.take_if(|failed_at| *failed_at <= at);
-        self.is_confirmed = self.call_failed_at.is_some();
+impl State {
+    /// Forgets the failures up to `at`. Without a later one, the streak continues only if messages wait for an unreachable endpoint.
+    fn restart_streak(&mut self, at: Instant) {
+        self.seen.streak.take_if(|streak| {
+            streak.since = streak.since.max(at);
+            streak.call_failed_at.take_if(|failed_at| *failed_at <= at);
+            streak.is_confirmed = streak.call_failed_at.is_some();
+            !streak.is_confirmed && !streak.is_unreachable
+        });
+    }
+
+    /// Ends a streak that consists only of not reaching the endpoint.
+    fn on_reached(&mut self) {
+        self.seen.streak.take_if(|streak| streak.call_failed_at.is_none());
+    }
+
+    fn extend_streak(&mut self, error: &str) -> &mut Streak {
+        if self.seen.streak.is_none() {
+            self.lists.troubled.add(&self.key);
+        }
+        let streak = self.seen.streak.get_or_insert_with(|| Streak {
+            since: Instant::now(),
+            failures: 0,
+            call_failed_at: None,
+            is_unreachable: false,
+            is_confirmed: false,
+            error: String::new(),
+        });
+        streak.failures += 1;
+        streak.error = sanitized(without_excerpt(error), MAX_ERROR_BYTES);
+        streak
+    }
+
+    /// Follows the end of an outage that the next form of the record shows. Any broker may have ended it.
+    fn apply_end_of_outage(&mut self, next: &Notifications, now: Instant) {
+        let old = &self.seen.stored;
+        let has_ended = old.outage.as_ref().is_some_and(|old| next.outage.as_ref().is_none_or(|new| new.id != old.id));
+        // The earlier failures must not begin a second outage.
+        if let Some(recovered_ms) = next.recovered.filter(|_| next.recovered != old.recovered) {
+            self.successes.stored_ms = Some(recovered_ms);
+            let ago = Duration::from_millis(Moment::now().0.saturating_sub(recovered_ms).try_into().unwrap_or(0));
+            if let Some(at) = now.checked_sub(ago.saturating_add(STORED_TIME_ERROR)) {
+                self.restart_streak(at);
+            }
+        } else if has_ended {
+            self.successes = Successes::default();
+            self.restart_streak(now);
+        }
     }
 }
 
@@ -67,17 +138,14 @@ impl OutageWatch {
     pub fn enable(&self, key: SubscriberKey, lists: &Arc<Watchlists>, stored: Notifications) {
         let now = Instant::now();
         let mut state = self.0.lock();
-        let State { key, seen, warning, .. } = &mut **state.get_or_insert_with(|| {
+        let state = state.get_or_insert_with(|| {
             let seen = Observed { stored: Notifications::default(), stored_at: now, accepted_at: None, streak: None };
-            Box::new(State { key, lists: Arc::clone(lists), seen, warning: None })
+            Box::new(State { key, lists: Arc::clone(lists), seen, warning: None, successes: Successes::default() })
         });
+        state.apply_end_of_outage(&stored, now);
+        let State { key, seen, warning, .. } = &mut **state;
         if seen.stored.outage != stored.outage {
             seen.stored_at = now;
-        }
-        // Another broker may have ended the outage, and the earlier failures must not begin a second one.
-        let has_ended = seen.stored.outage.as_ref().is_some_and(|old| stored.outage.as_ref().is_none_or(|new| new.id != old.id));
-        if has_ended && let Some(streak) = &mut seen.streak {
-            streak.restart(now);
         }
         if stored.outage.is_some() || seen.streak.is_some() {
             lists.troubled.add(key);
@@ -109,45 +177,39 @@ impl OutageWatch {
         state.seen.stored.outage.is_some() || state.seen.streak.as_ref().is_some_and(|streak| streak.is_confirmed || has_backlog)
     }
 
-    pub fn on_call_failed(&self, error: &str) {
-        self.extend_streak(error, true);
+    /// `repeated` is the call's only message, if that has failed before.
+    pub fn on_call_failed(&self, error: &str, repeated: Option<MessageId>) {
+        let Some(state) = &mut *self.0.lock() else { return };
+        let has_failed_call = state.seen.streak.as_ref().is_some_and(|streak| streak.call_failed_at.is_some());
+        if !has_failed_call && repeated.is_some_and(|id| state.successes.follow_put_of(id)) {
+            return state.on_reached();
+        }
+        let streak = state.extend_streak(error);
+        if repeated.is_none() || !has_failed_call {
+            streak.call_failed_at = Some(Instant::now());
+        }
+        streak.is_unreachable = false;
+        streak.is_confirmed = true;
     }
 
     /// There is something to send, and no endpoint that can be reached.
     pub fn on_unreachable(&self, error: &str) {
-        self.extend_streak(error, false);
+        if let Some(state) = &mut *self.0.lock() {
+            state.extend_streak(error).is_unreachable = true;
+        }
     }
 
     /// The endpoint has deferred a message, or gave another answer that does not count. That shows only that it can be reached.
     pub fn on_excused(&self) {
         if let Some(state) = &mut *self.0.lock() {
-            state.seen.streak.take_if(|streak| streak.call_failed_at.is_none());
+            state.on_reached();
         }
-    }
-
-    fn extend_streak(&self, error: &str, is_call: bool) {
-        let Some(state) = &mut *self.0.lock() else { return };
-        if state.seen.streak.is_none() {
-            state.lists.troubled.add(&state.key);
-        }
-        let streak = state.seen.streak.get_or_insert_with(|| Streak {
-            since: Instant::now(),
-            failures: 0,
-            call_failed_at: None,
-            is_confirmed: false,
-            error: String::new(),
-        });
-        streak.failures += 1;
-        if is_call {
-            streak.call_failed_at = Some(Instant::now());
-            streak.is_confirmed = true;
-        }
-        streak.error = sanitized(without_excerpt(error), MAX_ERROR_BYTES);
     }
 
     pub fn on_accepted(&self) {
         let Some(state) = &mut *self.0.lock() else { return };
         state.seen.accepted_at = Some(Instant::now());
+        state.successes.seen = state.seen.accepted_at;
         state.seen.streak = None;
         if state.seen.stored.outage.is_some() {
             state.lists.troubled.add(&state.key);
@@ -156,8 +218,9 @@ impl OutageWatch {
 
     /// Another broker had a message accepted at this time.
     pub fn on_accepted_elsewhere(&self, at: Instant) {
-        if let Some(streak) = self.0.lock().as_mut().and_then(|state| state.seen.streak.as_mut()) {
-            streak.restart(at);
+        if let Some(state) = &mut *self.0.lock() {
+            state.successes.seen = state.successes.seen.max(Some(at));
+            state.restart_streak(at);
         }
     }
 
@@ -170,8 +233,10 @@ impl OutageWatch {
 
     /// Forgets these failures, unless there has been another since.
     pub fn dismiss(&self, seen: &Streak) {
-        if let Some(state) = &mut *self.0.lock() {
-            state.seen.streak.take_if(|streak| (streak.since, streak.failures) == (seen.since, seen.failures));
+        let Some(state) = &mut *self.0.lock() else { return };
+        let dismissed = state.seen.streak.take_if(|streak| (streak.since, streak.failures) == (seen.since, seen.failures));
+        if dismissed.is_some_and(|streak| streak.call_failed_at.is_some()) {
+            state.successes = Successes::default();
         }
     }
 
@@ -184,5 +249,105 @@ impl OutageWatch {
         if let Some(state) = &mut *self.0.lock() {
             state.warning = if state.seen.stored.unsent.is_empty() { None } else { warning };
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn apply(watch: &OutageWatch, stored: Notifications) {
+        watch.enable(SubscriberKey { queue: "q".into(), subscriber: "s".into() }, &Arc::default(), stored);
+    }
+
+    /// A watch, and a message that has failed once a second ago.
+    async fn after_a_failure() -> (OutageWatch, MessageId) {
+        Moment::follow_paused_clock();
+        let watch = OutageWatch::default();
+        apply(&watch, Notifications::default());
+        let bad = MessageId::new(Moment::now().0, 0);
+        watch.on_call_failed("500", None);
+        advance(SECOND).await;
+        (watch, bad)
+    }
+
+    fn streak(watch: &OutageWatch) -> Option<Streak> {
+        watch.observed().unwrap().streak
+    }
+
+    fn recovered(at: Moment) -> Notifications {
+        let mut stored = Notifications::default();
+        stored.recovered = Some(at.0);
+        stored
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_overtaken_message_neither_begins_nor_hides_an_outage() {
+        let (watch, bad) = after_a_failure().await;
+        watch.on_accepted();
+        for _ in 0..3 {
+            advance(SECOND).await;
+            watch.on_call_failed("500", Some(bad));
+            assert!(streak(&watch).is_none());
+        }
+        watch.on_unreachable("refused");
+        assert!(watch.is_failing(true));
+        watch.on_call_failed("500", None);
+        watch.on_call_failed("500", Some(bad));
+        assert!(watch.is_failing(false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_success_on_another_broker_ends_only_the_failures_that_began_before_it() {
+        for has_later_failure in [false, true] {
+            let (watch, bad) = after_a_failure().await;
+            let accepted_at = Instant::now();
+            advance(SECOND).await;
+            watch.on_call_failed("500", (!has_later_failure).then_some(bad));
+            watch.on_accepted_elsewhere(accepted_at);
+            watch.on_call_failed("500", Some(bad));
+            assert_eq!(streak(&watch).map(|streak| streak.since), has_later_failure.then_some(accepted_at));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_just_after_a_recovery_outlasts_the_record_of_that_recovery() {
+        let (watch, bad) = after_a_failure().await;
+        let mut failing = Notifications::default();
+        failing.extend(SECOND, Moment::now().0, None);
+        apply(&watch, failing);
+        let stored = recovered(Moment::now());
+        watch.on_accepted();
+        watch.on_call_failed("500", None);
+        advance(SECOND).await;
+        apply(&watch, stored);
+        watch.on_call_failed("500", Some(bad));
+        assert!(watch.is_failing(false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_restart_only_a_stored_recovery_after_its_put_excuses_a_message() {
+        let (_, bad) = after_a_failure().await;
+        let before = Moment(bad.timestamp - 1);
+        for (stored, counts) in [(Notifications::default(), true), (recovered(before), true), (recovered(Moment::now()), false)] {
+            let watch = OutageWatch::default();
+            apply(&watch, stored);
+            watch.on_call_failed("500", Some(bad));
+            assert_eq!(watch.is_failing(false), counts);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_that_a_pause_has_dismissed_counts_when_it_is_repeated() {
+        let (watch, from_backlog) = after_a_failure().await;
+        watch.on_accepted();
+        watch.on_call_failed("500", None);
+        watch.dismiss(&streak(&watch).unwrap());
+        watch.on_call_failed("500", Some(from_backlog));
+        assert!(watch.is_failing(false));
     }
 }
