@@ -48,6 +48,15 @@ pub struct Failure {
     pub is_spared: bool,
     /// The consumer has crashed during the call, so the message is kept apart from now on.
     pub is_crash: bool,
+    pub retry_after: Option<RetryAfter>,
+}
+
+/// The shortest wait that an endpoint has asked for together with an error. A new endpoint or a `resume` ends it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetryAfter {
+    pub wait: Duration,
+    /// The failed request has carried the call's other messages too, so they wait with the first.
+    pub is_for_batch: bool,
 }
 
 /// The earlier failures of a call's first message.

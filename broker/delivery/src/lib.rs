@@ -110,7 +110,7 @@ mod tests;
 mod topic_runs;
 mod upkeep;
 
-pub use call::{CallId, Capacity, Failure, Reply, Request, Suspicion};
+pub use call::{CallId, Capacity, Failure, Reply, Request, RetryAfter, Suspicion};
 pub use call_table::CallTable;
 pub use choose::adoption::Unadopted;
 pub use chunk::{Chunk, Missing, Position};
@@ -126,7 +126,7 @@ pub use fail::{
 };
 #[cfg(any(test, feature = "checks"))]
 pub use lanes::{CANCELS_NEIGHBOURS, MISCOUNTS_FAILURES};
-pub use lanes::{LANE_BYTES, Parallelism, Selection};
+pub use lanes::{GIVEN_UP, LANE_BYTES, Parallelism, Selection};
 pub use machine::Delivery;
 pub use phase::{Change, Phase};
 pub use record::{

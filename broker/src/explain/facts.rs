@@ -57,7 +57,7 @@ pub(super) struct Facts {
     pub(super) first: Option<MessageId>,
     /// So many that it wants lie before.
     pub(super) ahead: u64,
-    /// The subscription's last error, which may concern any message.
+    /// Why the endpoint is away, or else the subscription's last error, which may concern any message.
     pub(super) last_error: Option<String>,
     /// The last error of the message that is in its way, if that is still known.
     pub(super) obstacle_error: Option<String>,

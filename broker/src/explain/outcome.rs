@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use hqueue_delivery::Stale;
+use hqueue_metadata::is_webhook;
 use hqueue_protocol::generated::TJobStatus;
 
 use super::delay::Delay;
 use super::facts::{Facts, Letter};
 use super::released::Release;
-use super::verdict::{Verdict, Wait, has_ended_since, of_gone, wait_of_retry, was_buried};
+use super::verdict::{Reason, Verdict, Wait, has_ended_since, of_gone, wait_of_retry, was_buried};
 use crate::catalog::letter_format::Removal;
 use crate::subscription::{Call, MessageState, Mover, Standing, StandingDoubt, What};
 use crate::time::Moment;
@@ -167,6 +168,9 @@ impl JobOutcome {
         if let Some((at, call)) = last_call.filter(|_| state == JobState::Dead) {
             outcome.add_last_failure(at, call);
         }
+        if let Some(error) = connection_error(facts, verdict) {
+            outcome.error = Some(error.to_owned());
+        }
         // An error would make a job look failed when only its success is missing.
         outcome.error.take_if(|error| error.is_empty() || matches!(state, JobState::Succeeded | JobState::Unknown));
         outcome.finished.take_if(|_| state == JobState::Unknown && reason != Some(ACKNOWLEDGED));
@@ -270,6 +274,12 @@ impl JobOutcome {
             subscriber: self.subscriber,
         }
     }
+}
+
+/// Why the webhook that a job waits for cannot be reached. Most events are never tried during such an outage, and have no error of their own.
+fn connection_error<'a>(facts: &'a Facts, verdict: &Verdict) -> Option<&'a str> {
+    let Verdict::Waiting(Wait { reason: Reason::EndpointAway, endpoint: Some(endpoint), .. }) = verdict else { return None };
+    facts.last_error.as_deref().filter(|_| is_webhook(endpoint))
 }
 
 /// Names what could not be asked, if its answer might change the state.

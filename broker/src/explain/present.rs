@@ -31,6 +31,7 @@ fn facts_with(standing: Option<Standing>, subscription: &Subscription, subject: 
     let reporter = subscription.reporter();
     let endpoint = subscription.route(partition);
     let obstacle = standing.as_ref().and_then(|standing| standing.obstacle.as_ref());
+    let unreachable = endpoint.as_ref().filter(|endpoint| endpoint.is_unreachable());
     Facts {
         obstacle_error: obstacle.and_then(|obstacle| error_of(obstacle, reporter.calls.of(partition, obstacle.id, &[]))),
         wanted: message.map(|message| subscription.filter().wants(message)),
@@ -39,11 +40,14 @@ fn facts_with(standing: Option<Standing>, subscription: &Subscription, subject: 
         endpoint: endpoint.as_ref().map(|endpoint| Arc::clone(&endpoint.address)),
         endpoint_is_busy: endpoint.as_ref().is_some_and(|endpoint| endpoint.has_asked_for_pause()),
         slots_are_full: message.is_some_and(|message| subscription.status().are_slots_full(partition, message.topic)),
-        endpoint_is_away: endpoint.is_some_and(|endpoint| endpoint.is_unreachable()),
+        endpoint_is_away: unreachable.is_some(),
         is_failing: subscription.status().is_failing(),
         window_is_full: subscription.status().is_window_full(partition),
         standing,
-        last_error: reporter.last_error().map(|error| error.text),
+        last_error: unreachable
+            .and_then(|endpoint| endpoint.last_error())
+            .or_else(|| reporter.last_error())
+            .map(|error| error.text),
         ..Facts::unread(id)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use hqueue_delivery::{MAX_OUTAGE_DELAY, Unaccepted};
+pub use hqueue_delivery::{MAX_OUTAGE_DELAY, RetryAfter, Unaccepted};
 use hqueue_protocol::id::MessageId;
 
 use crate::time::Moment;
@@ -58,7 +58,18 @@ pub struct AcceptedRequest {
     pub status: u16,
 }
 
-/// What is known of a call besides its outcome, for the list of attempts.
+/// A request whose reused connection broke before the response, and which was repeated at once. It may have reached the handler.
+#[derive(Clone, Debug)]
+pub struct BrokenRequest {
+    pub first: MessageId,
+    /// That of its first message.
+    pub topic: Option<Box<str>>,
+    pub messages: u32,
+    pub began: Moment,
+    pub ended: Moment,
+}
+
+/// What is known of a call besides its outcome, mostly for the list of attempts.
 #[derive(Clone, Debug, Default)]
 pub struct Exchange {
     /// The HTTP status of the last request that was accepted.
@@ -70,6 +81,10 @@ pub struct Exchange {
     pub single_began: Option<Moment>,
     /// The requests that were accepted, in order, if several messages each have their own.
     pub accepted: Vec<AcceptedRequest>,
+    /// At most one for each request of the call.
+    pub broken: Vec<BrokenRequest>,
+    /// Set if the call has failed with such a header, unless the outcome itself says how long to wait.
+    pub retry_after: Option<RetryAfter>,
     /// The stack trace of the handler's failure.
     pub trace: Option<Box<str>>,
     /// The error of the last consumed message, if its job has failed and the worker wants no retry or dead letter.

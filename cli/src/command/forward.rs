@@ -61,8 +61,9 @@ impl Forward {
         let mut options = SubscriptionConfig::default();
         self.webhook_format.iter().try_for_each(|format| options.set("webhook-format", format)).map_err(Failure::usage)?;
         let existing = hqueue.admin().subscriber_status(queue, name).await?;
-        if let Some(timeout) = existing.and_then(|status| status.options?.remove("call-timeout")) {
-            options.set("call-timeout", &timeout).map_err(Failure::failed)?;
+        let stored = existing.and_then(|status| status.options).unwrap_or_default();
+        for name in ["call-timeout", "retry-max"] {
+            stored.get(name).map_or(Ok(()), |value| options.set(name, value)).map_err(Failure::failed)?;
         }
         let created_ms = hqueue.admin().describe_queue(queue).await?.created_ms;
         Ok(WebhookForwarder::new(url, secrets, &options, queue, created_ms, name))

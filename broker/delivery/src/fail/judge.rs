@@ -186,6 +186,7 @@ impl Verdict {
             is_outage: false,
             is_spared: self == Self::Spared,
             is_crash: false,
+            retry_after: None,
         }
     }
 }

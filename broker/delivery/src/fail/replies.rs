@@ -190,7 +190,7 @@ impl Replies<'_> {
             if is_poison || reply == Reply::Rejected {
                 poison.give_up(lane, !is_poison, error);
             } else if let Some(wait) = wait {
-                begin_wait(lane, Wait { outlasts_message: wait.until - now > time_left, ..wait });
+                begin_wait(lane, wait.outlasting(wait.until - now > time_left));
             }
             rest
         });
@@ -249,7 +249,13 @@ fn effect_of(
     match reply {
         Reply::Failed(failure) => {
             let backoff = retry.on_failure(trouble, failure, task, now);
-            Effect { history: History::Suspect, wait: Some(backoff), rest: Rest::SUSPECT }
+            let Some(asked) = failure.retry_after else {
+                return Effect { history: History::Suspect, wait: Some(backoff), rest: Rest::SUSPECT };
+            };
+            let wait = backoff.at_least(now + asked.wait.min(MAX_POSTPONE));
+            trouble.has_own_backoff |= wait.until > backoff.until;
+            let rest = Rest { wait: asked.is_for_batch.then_some(wait), ..Rest::SUSPECT };
+            Effect { history: History::Suspect, wait: Some(wait), rest }
         }
         Reply::Rejected => {
             trouble.attempts = trouble.attempts.saturating_add(1);
@@ -283,5 +289,5 @@ fn effect_of(
 
 fn begin_wait(lane: &mut Lane, wait: Wait) {
     let woken = lane.trouble().map(|trouble| trouble.woken).unwrap_or_default();
-    lane.setback().wait = Some(Wait { wake: wait.wake.without(woken), ..wait });
+    lane.setback().wait = Some(wait.unless_woken(woken));
 }

@@ -40,7 +40,7 @@ pub struct FailureCounts {
     pub deferrals: u32,
     /// The handler chose the latest wait.
     pub is_postponed: bool,
-    /// Its task chose the latest backoff, so new options do not shorten that.
+    /// Its task or its endpoint chose the latest backoff, so new options do not shorten that.
     pub has_own_backoff: bool,
     /// It is sent alone.
     pub is_isolated: bool,
@@ -54,9 +54,14 @@ pub struct Wait {
     pub wake: Wake,
     /// The message was going to expire before then, when the wait began.
     pub outlasts_message: bool,
+    /// The endpoint has asked for a shortest wait, which ends `slack_ms` before `until`. Both fields fit in the padding.
+    ///
+    /// They are not stored. A lane that is loaded from the record keeps `until`, but its `wake` can then end the wait at any time.
+    has_floor: bool,
+    slack_ms: u32,
 }
 
-/// The causes that end a wait early. There are none after an attempt, or if the handler chose the time.
+/// The causes that end a wait early. There are none if the handler has deferred the message, and usually none after an attempt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wake(u8);
 
@@ -112,7 +117,35 @@ impl Wake {
 
 impl Wait {
     pub const fn new(until: Instant, wake: Wake) -> Self {
-        Self { until, wake, outlasts_message: false }
+        Self { until, wake, outlasts_message: false, has_floor: false, slack_ms: 0 }
+    }
+
+    #[must_use]
+    pub const fn outlasting(self, outlasts_message: bool) -> Self {
+        Self { outlasts_message, ..self }
+    }
+
+    #[must_use]
+    pub const fn unless_woken(self, woken: Wake) -> Self {
+        Self { wake: self.wake.without(woken), ..self }
+    }
+
+    /// The same wait, except that only a new endpoint or a `resume` can end it before `floor`.
+    #[must_use]
+    pub fn at_least(self, floor: Instant) -> Self {
+        let wake = if floor < self.until { self.wake } else { Wake::default() };
+        let slack_ms = self.until.saturating_duration_since(floor).as_millis().try_into().unwrap_or(u32::MAX);
+        Self { until: self.until.max(floor), wake: wake.with(Cause::NewEndpoint, true), has_floor: true, slack_ms, ..self }
+    }
+
+    /// What is left of it if it should end at this time.
+    fn shortened_to(self, until: Instant) -> Self {
+        let shortened = Self { until: self.until.min(until), ..self };
+        self.floor().map_or(shortened, |floor| shortened.at_least(floor))
+    }
+
+    fn floor(self) -> Option<Instant> {
+        self.until.checked_sub(Duration::from_millis(self.slack_ms.into())).filter(|_| self.has_floor)
     }
 }
 
@@ -137,11 +170,11 @@ impl Setback {
         self.error = shortened(error, MAX_ERROR_BYTES).as_ref().into();
     }
 
-    /// Ends the wait if it depends on this cause.
+    /// Ends the wait if it depends on this cause, or shortens it to what the endpoint has asked for.
     pub fn wake(&mut self, cause: Cause) {
-        if self.wait.take_if(|wait| wait.wake.has(cause)).is_some()
-            && let Some(trouble) = &mut self.trouble
-        {
+        let Some(wait) = self.wait.take_if(|wait| wait.wake.has(cause)) else { return };
+        self.wait = wait.floor().filter(|_| cause != Cause::NewEndpoint).map(|floor| wait.shortened_to(floor));
+        if let Some(trouble) = &mut self.trouble {
             trouble.woken = trouble.woken.with(cause, cause != Cause::NewEndpoint);
         }
     }
@@ -163,7 +196,7 @@ impl Setback {
             && !has_own_backoff
             && let Some(wait) = &mut self.wait
         {
-            wait.until = wait.until.min(now + backoff(suspicion.failures.max(deferrals)));
+            *wait = wait.shortened_to(now + backoff(suspicion.failures.max(deferrals)));
         }
     }
 }

@@ -289,7 +289,7 @@ impl<'a> Reader<'a> {
         };
         Some(Setback {
             trouble: (flags & HAS_TROUBLE != 0).then_some(trouble),
-            wait: until.map(|until| Wait { until, wake, outlasts_message: flags & OUTLASTS_MESSAGE != 0 }),
+            wait: until.map(|until| Wait::new(until, wake).outlasting(flags & OUTLASTS_MESSAGE != 0)),
             is_blocked: flags & IS_BLOCKED != 0,
             deferred_to,
             suspect_to,

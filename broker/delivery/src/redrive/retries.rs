@@ -137,7 +137,8 @@ impl Redrives {
             Reply::Failed(_) | Reply::Rejected if offer.earlier_run == Some(call) => attempt.wait = Some(Duration::ZERO),
             Reply::Failed(failure) if failure.is_attempt => {
                 attempt.has_failed = true;
-                attempt.wait = (!limit.is_last(number)).then(|| self.retry.delay_of(task, number));
+                let asked = failure.retry_after.map_or(Duration::ZERO, |asked| asked.wait);
+                attempt.wait = (!limit.is_last(number)).then(|| self.retry.delay_of(task, number).max(asked));
             }
             Reply::Rejected => attempt.has_failed = true,
             Reply::Deferred(wait) => attempt.wait = Some(wait),

@@ -13,6 +13,7 @@ mod parallel;
 mod random;
 mod record;
 mod redrives;
+mod retry_after;
 mod shares;
 mod skips;
 mod takeover;
@@ -36,8 +37,14 @@ use super::*;
 /// A prime, so that the checks of a large workload follow every kind of input.
 const SPARSE_CHECKS: usize = 997;
 const ORDERINGS: [Ordering; 3] = [Ordering::Partition, Ordering::Key, Ordering::None];
-const FAILED: Reply =
-    Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_spared: false, is_crash: false });
+const FAILED: Reply = Reply::Failed(Failure {
+    is_attempt: true,
+    has_evidence: false,
+    is_outage: false,
+    is_spared: false,
+    is_crash: false,
+    retry_after: None,
+});
 
 fn id(n: i64) -> MessageId {
     MessageId::new(n, 0)
@@ -170,8 +177,14 @@ fn the_neighbours_of_poison_are_handled_at_most_three_times_on_average() {
 
 #[test]
 fn a_message_that_crashes_its_consumer_is_alone_after_two_crashes() {
-    let crash =
-        Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_spared: false, is_crash: true });
+    let crash = Reply::Failed(Failure {
+        is_attempt: true,
+        has_evidence: false,
+        is_outage: false,
+        is_spared: false,
+        is_crash: true,
+        retry_after: None,
+    });
     for ordering in ORDERINGS {
         for poison in [2, 63, 100, 127, 200] {
             let mut fixture = Fixture::new(ordering, 200, 200);

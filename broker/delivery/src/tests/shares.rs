@@ -252,7 +252,8 @@ fn the_jobs_of_a_throttled_task_are_waiting_and_resume_within_its_own_retry_max(
     let mut model = model(1);
     model.workers.policies.insert(0, TaskPolicy { retry_max: Some(Duration::from_secs(1)), ..TaskPolicy::default() });
     model.workers.set(&[(&[0, 1], 16)]);
-    let spared = Failure { is_attempt: false, has_evidence: true, is_outage: true, is_spared: true, is_crash: false };
+    let spared =
+        Failure { is_attempt: false, has_evidence: true, is_outage: true, is_spared: true, is_crash: false, retry_after: None };
     model.declines = Box::new(move |_| Some(Reply::Failed(spared)));
     model.put(0..100);
     model.run(5000);
@@ -260,4 +261,75 @@ fn the_jobs_of_a_throttled_task_are_waiting_and_resume_within_its_own_retry_max(
     model.declines = Box::new(|_| None);
     model.run(2000);
     assert_eq!(model.delivery.report().unfinished, 0);
+}
+
+/// A backlog of 5,000 jobs of 50 tasks, whose bodies fit in the cache.
+fn many_tasks(key: fn() -> u32) -> Model {
+    let mut model = model(1);
+    model.workers.set(&[(&Vec::from_iter(0..50), 16)]);
+    model.call_bytes = 1 << 20;
+    model.task_of = |_| fastrand::u8(..50);
+    model.put((0..5000).map(|_| key()));
+    model
+}
+
+fn no_key() -> u32 {
+    TOPIC + fastrand::u32(..50)
+}
+
+fn one_of_1000_keys() -> u32 {
+    fastrand::u32(..1000)
+}
+
+/// Each reload is a query on PostgreSQL.
+#[test]
+fn a_backlog_of_many_tasks_takes_few_reloads() {
+    for key in [no_key, one_of_1000_keys] {
+        let mut model = many_tasks(key);
+        model.drain();
+        assert!(model.reloads < 5000 / 100, "{} reloads of {} messages", model.reloads, model.reads);
+    }
+}
+
+#[test]
+fn jobs_that_are_given_back_do_not_reload_the_cached_ones_behind_them() {
+    // The jobs of a call with several keys lie far apart, and a reload includes the messages between them.
+    for (key, reads_per_call) in [(no_key as fn() -> u32, 10), (one_of_1000_keys, 40)] {
+        let mut model = many_tasks(key);
+        model.run(100);
+        model.reads = 0;
+        for round in 0..100 {
+            model.call_messages = if round % 10 == 0 { 3 } else { 1 };
+            model.run(10);
+            model.give_back();
+            model.run(10);
+        }
+        let Model { reads, reloads, sent_calls, .. } = model;
+        assert!(reads < reads_per_call * sent_calls, "{reads} messages for {sent_calls} calls");
+        assert!(reloads < sent_calls / 16, "{reloads} reloads for {sent_calls} calls");
+    }
+}
+
+/// `Shares::post` and `Delivery::check` compare what follows from the changed pools with what follows from all of them.
+#[test]
+fn offers_and_scans_follow_the_changes_of_many_stored_tasks() {
+    let mut model = model(1);
+    model.workers.set(&[(&Vec::from_iter(0..20), 16)]);
+    model.memory = LITTLE_MEMORY;
+    model.delivery.check_every = 7;
+    // There are more tasks without a worker than `status` lists.
+    model.task_of = |_| fastrand::u8(..50);
+    model.put(0..2000);
+    for round in 0..30 {
+        model.workers.paused = vec![round % 20];
+        model.declines = Box::new(move |key| (round % 5 == 0 && key % 2 == 0).then_some(FAILED));
+        model.run(50);
+        // The changes that a bid has taken still count if it is never posted.
+        model.delivery.bid();
+    }
+    model.workers.paused.clear();
+    model.declines = Box::new(|_| None);
+    model.workers.set(&[(&Vec::from_iter(0..50), 16)]);
+    model.drain();
+    assert!(model.log.iter().all(|job| job.consumed.len() == 1));
 }

@@ -110,9 +110,21 @@ impl Scheduler {
         }
     }
 
-    /// A silent or reserved consumer counts as down, although it keeps its jobs.
+    /// A silent, reserved or paused consumer counts as down, although it keeps its jobs.
     pub fn state(&self, now: Instant) -> State {
-        if self.is_reserved || self.flow.is_silent() { State::Down } else { self.health.state(now) }
+        let is_paused = self.flow.paused_until(now).is_some();
+        if self.is_reserved || is_paused || self.flow.is_silent() { State::Down } else { self.health.state(now) }
+    }
+
+    /// The end of a wait that the consumer has asked for, or that it needs to catch up.
+    pub fn paused_until(&self, now: Instant) -> Option<Instant> {
+        self.health.deferred_until(now).max(self.flow.paused_until(now))
+    }
+
+    /// Ends that wait and the backoff.
+    pub fn resume(&mut self) {
+        self.health.resume();
+        self.flow.resume();
     }
 
     /// Its state as a substitute. A consumer that is full is no better than one that is failing.
@@ -196,6 +208,9 @@ impl Scheduler {
         if self.connections.lent() > allowed {
             return None;
         }
+        if self.flow.paused_until(now).is_some() {
+            return Some(Task::Recover);
+        }
         if !self.health.takes_calls(now) {
             // An endpoint that has failed is pinged even without work, which may have been routed away or dead-lettered.
             let has_failed = self.health.is_failing() || self.health.state(now) == State::Down;
@@ -203,10 +218,7 @@ impl Scheduler {
         }
         let parallelism = self.flow.parallelism(self.health.calls()).min(allowed);
         let connections = parallelism.div_ceil(self.ready.count().max(1)).max(self.shared.slots).max(1);
-        let source = match shares.pick(self.ready.partitions(), tasks, now) {
-            Some(partition) => self.ready.pop_partition(partition)?,
-            None => self.ready.pop()?,
-        };
+        let source = self.take_ready(shares, tasks, now)?;
         let free_slots = allowed.saturating_sub(self.serving).max(1) + self.shared.free_slots;
         self.serving += 1;
         let allowed = allowed.saturating_sub(self.ready.count());
@@ -214,6 +226,14 @@ impl Scheduler {
         // `serial_mode_ends_soon_after_calls_have_timed_out_together`).
         let load = Load { calls: self.serving, allowed, connections, keep_short: self.health.is_serial(now) };
         Some(Task::Serve { source, capacity: self.flow.capacity(load), free_slots })
+    }
+
+    /// The ready source whose turn it is.
+    pub fn take_ready(&mut self, shares: &CallShares, tasks: Option<&TaskList>, now: Instant) -> Option<Arc<dyn Source>> {
+        match shares.pick(self.ready.partitions(), tasks, now) {
+            Some(partition) => self.ready.pop_partition(partition),
+            None => self.ready.pop(),
+        }
     }
 
     /// Ends a [`Task::Serve`]. Comes before the source is requeued, so that no second sender is started for it.

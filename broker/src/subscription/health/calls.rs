@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::state::{Health, State, Trial};
 use super::streak::{FailureStreak, Place};
 use super::tasks::TaskHealth;
-use crate::subscription::outcome::{Outcome, UnclearFailure};
+use crate::subscription::outcome::{Outcome, RetryAfter, UnclearFailure};
 
 /// After [`Outcome::Gone`], calls wait this long for the pause to take effect.
 const PAUSE_DELAY: Duration = Duration::from_secs(10);
@@ -32,6 +32,8 @@ pub struct Case<'a> {
     pub suspicion: Suspicion,
     /// Each message had a request of its own, so a failure is that of the first.
     pub has_single_requests: bool,
+    /// It delays the retry, and has no part in the verdict.
+    pub retry_after: Option<RetryAfter>,
     /// No other message that is suspected of crashing the consumer was running there.
     pub was_apart: bool,
     /// Another endpoint is healthy and can take the first message.
@@ -193,7 +195,12 @@ impl EndedCall<'_> {
         }
         let is_suspended = task.map_or(streak.is_failing(), |task| task.streak.is_failing());
         let is_outage = is_suspended && !verdict.is_attempt();
-        Reply::Failed(Failure { is_outage, is_crash, ..verdict.to_failure(self.has_evidence) })
+        Reply::Failed(Failure {
+            is_outage,
+            is_crash,
+            retry_after: self.case.retry_after,
+            ..verdict.to_failure(self.has_evidence)
+        })
     }
 }
 
@@ -209,5 +216,6 @@ fn reply_to_redrive(case: &Case<'_>) -> Reply {
     let verdict = judge(FailureFacts::new(case.origin, FailureCause::Unclear, case.attempt, case.limit));
     // A rejection gives up the first message at once, whereas a failed batch is sent again one by one.
     let is_about_first = case.has_single_requests && matches!(case.outcome, Outcome::Failed(_) | Outcome::Doubtful { .. });
-    if verdict == Verdict::Final && is_about_first { Reply::Rejected } else { Reply::Failed(verdict.to_failure(false)) }
+    let failure = Failure { retry_after: case.retry_after, ..verdict.to_failure(false) };
+    if verdict == Verdict::Final && is_about_first { Reply::Rejected } else { Reply::Failed(failure) }
 }

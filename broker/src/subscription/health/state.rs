@@ -85,6 +85,10 @@ impl Health {
         self.policy.fails_over
     }
 
+    pub const fn lists_pings(&self) -> bool {
+        self.policy.lists_pings
+    }
+
     pub const fn expecting_ping(self, needs_ping: bool) -> Self {
         Self { needs_ping, ..self }
     }

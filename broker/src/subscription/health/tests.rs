@@ -60,6 +60,7 @@ impl Fixture {
             attempt: 1,
             limit: AttemptLimit::of_subscriber(10),
             has_single_requests: false,
+            retry_after: None,
             holds_up_others: false,
             waiting: 0,
         };

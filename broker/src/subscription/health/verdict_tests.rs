@@ -131,6 +131,7 @@ fn verdict(situation: &str, outcome: &Outcome) -> String {
         attempt: 1,
         limit: AttemptLimit::of_subscriber(10).for_task(has("own-attempts").then_some(5)),
         has_single_requests: has("single-requests"),
+        retry_after: None,
         holds_up_others: has("holds-up"),
         waiting: 0,
     };
@@ -141,7 +142,7 @@ fn verdict(situation: &str, outcome: &Outcome) -> String {
 }
 
 fn describe(reply: Reply) -> String {
-    let Reply::Failed(Failure { is_attempt, has_evidence, is_outage, is_spared, is_crash }) = reply else {
+    let Reply::Failed(Failure { is_attempt, has_evidence, is_outage, is_spared, is_crash, retry_after: None }) = reply else {
         return match reply {
             Reply::Inconclusive => "again",
             Reply::Lost => "lost",

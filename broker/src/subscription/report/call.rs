@@ -9,12 +9,14 @@ use hqueue_protocol::text::shortened;
 
 use super::attempt::{Attempt, AttemptOutcome};
 use super::standing::InFlightCall;
-use crate::subscription::outcome::{AcceptedRequest, Exchange, Outcome};
+use crate::subscription::outcome::{AcceptedRequest, BrokenRequest, Exchange, Outcome, UnclearFailure};
 use crate::time::Moment;
 
 /// Errors are cut to this many bytes.
 const MAX_REASON: usize = 300;
 const CUT_OFF_ERROR: &str = "the worker stopped before the job had finished; this does not count as an attempt";
+const BROKEN_ERROR: &str =
+    "a reused connection broke before the response, so the request was repeated at once; it may have arrived";
 
 #[derive(Clone, Debug)]
 pub struct Call {
@@ -116,6 +118,28 @@ impl Call {
         };
         let exchange = Exchange { success_status: Some(status), ..Exchange::default() };
         Self { ids: [id..=id].into(), ..Self::ended(flight, &Outcome::Consumed(1), true, &[], exchange) }
+    }
+
+    /// A request of this call that was repeated. It is a failure that does not count as an attempt.
+    pub fn broken_part(&self, request: BrokenRequest) -> Self {
+        let BrokenRequest { first, topic, messages, began, .. } = request;
+        let is_batch = messages > 1;
+        let own = self.details.as_ref().filter(|_| first == self.first);
+        let flight = InFlightCall {
+            first,
+            last: if is_batch { self.last } else { first },
+            gaps: if is_batch { self.gaps.clone() } else { Vec::new() },
+            messages,
+            endpoint: Arc::clone(&self.endpoint),
+            began,
+            attempts: own.map_or(0, |details| details.number.saturating_sub(1)),
+            is_redelivery: self.is_redelivery,
+        };
+        let exchange = Exchange { batch_id: own.and_then(|details| details.batch_id.clone()), topic, ..Exchange::default() };
+        let outcome =
+            Outcome::Doubtful { reason: format!("{}: {BROKEN_ERROR}", self.endpoint), doubt: UnclearFailure::default() };
+        let ids = if is_batch { self.ids.clone() } else { [first..=first].into() };
+        Self { ids, ..Self::ended(flight, &outcome, false, &[], exchange) }
     }
 
     /// A call of which only the failed attempt is left.

@@ -1,11 +1,13 @@
 //! The webhook transport on its own, for messages that arrive from somewhere else than a partition.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hqueue_metadata::{SigningSecret, SubscriptionConfig, WebhookUrl};
 use hqueue_protocol::dial::{DialOptions, Dialer};
-use hqueue_protocol::generated::TMessage;
+use hqueue_protocol::generated::{TMessage, TMessageID};
 use hqueue_protocol::stored::StoredSlice;
 use parking_lot::Mutex;
 use thrift::protocol::{TBinaryOutputProtocol, TSerializable};
@@ -19,6 +21,12 @@ use crate::subscription::flow::DeliveryBudget;
 use crate::subscription::outcome::{Exchange, Outcome};
 use crate::webhook::{FixedHeaders, WebhookTarget};
 
+/// Beyond this many waiting messages, a failed one is retried after the subscriber's backoff alone. They take about a megabyte.
+const MAX_WAITING: usize = 16_384;
+
+/// The partition and the id of a message.
+type Place = (Option<i16>, Option<TMessageID>);
+
 /// Posts messages to a webhook exactly as a broker does.
 #[derive(Debug)]
 pub struct WebhookForwarder {
@@ -27,6 +35,9 @@ pub struct WebhookForwarder {
     idle: Mutex<Vec<Box<dyn Transport>>>,
     /// The end of a `Retry-After`, and the response that asked for it.
     deferred: Mutex<Option<(Instant, Outcome)>>,
+    /// The end of the `Retry-After` of each failed message. A consumer cannot both fail a message and delay it, so one that the broker
+    /// sends again too early is deferred for the remaining time.
+    waiting: Mutex<BTreeMap<Place, Instant>>,
 }
 
 /// The first message that a webhook did not accept.
@@ -41,7 +52,7 @@ pub struct NotForwarded {
     /// The handler never wants it again.
     pub is_rejected: bool,
     /// The handler wants it again after this long.
-    pub retry_after: Option<std::time::Duration>,
+    pub retry_after: Option<Duration>,
 }
 
 impl WebhookForwarder {
@@ -89,22 +100,36 @@ impl WebhookForwarder {
     ) -> Self {
         let dialer = Dialer::new(target.url.dial_address(), dial);
         let webhook = Arc::new(Webhook::new(target, dialer, options, queue, subscriber));
-        Self { webhook, budget: DeliveryBudget::new(1 << 40), idle: Mutex::default(), deferred: Mutex::default() }
+        Self {
+            webhook,
+            budget: DeliveryBudget::new(1 << 40),
+            idle: Mutex::default(),
+            deferred: Mutex::default(),
+            waiting: Mutex::default(),
+        }
     }
 
     /// The messages are those of one partition, with their ids.
     pub async fn forward(&self, messages: &[TMessage], attempt: u32) -> Result<(), NotForwarded> {
+        if let Some(left) = messages.first().and_then(|message| self.wait_left(message)) {
+            let reason = "the webhook has asked to get it later (Retry-After)".to_owned();
+            return Err(NotForwarded { accepted: 0, reason, is_attempt: false, is_rejected: false, retry_after: Some(left) });
+        }
         let mut bytes = Vec::new();
         // Writing to memory cannot fail.
         for message in messages {
             drop(message.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true)));
         }
-        let (outcome, acknowledged, _) = match StoredSlice::from_stored(bytes.into()) {
+        let (outcome, acknowledged, exchange) = match StoredSlice::from_stored(bytes.into()) {
             Ok(Some(slice)) => self.send(slice, attempt).await,
             Ok(None) => return Ok(()),
             Err(error) => (Outcome::Failed(error.to_string()), 0, Exchange::default()),
         };
         let Some(reason) = outcome.error() else { return Ok(()) };
+        if let Some(asked) = exchange.retry_after {
+            let failed = messages.iter().skip(acknowledged as usize).take(if asked.is_for_batch { usize::MAX } else { 1 });
+            self.begin_waits(failed, asked.wait);
+        }
         Err(NotForwarded {
             accepted: acknowledged as usize,
             reason: reason.to_owned(),
@@ -115,6 +140,19 @@ impl WebhookForwarder {
             is_rejected: matches!(outcome, Outcome::Rejected(_)),
             retry_after: if let Outcome::Deferred { after, .. } = outcome { Some(after) } else { None },
         })
+    }
+
+    fn wait_left(&self, message: &TMessage) -> Option<Duration> {
+        let until = *self.waiting.lock().get(&place_of(message))?;
+        until.checked_duration_since(Instant::now())
+    }
+
+    fn begin_waits<'a>(&self, messages: impl Iterator<Item = &'a TMessage>, wait: Duration) {
+        let now = Instant::now();
+        let mut waiting = self.waiting.lock();
+        waiting.retain(|_, until| *until > now);
+        let room = MAX_WAITING.saturating_sub(waiting.len());
+        waiting.extend(messages.take(room).map(|message| (place_of(message), now + wait)));
     }
 
     fn send(&self, slice: StoredSlice, attempt: u32) -> BoxFuture<'_, (Outcome, u32, Exchange)> {
@@ -149,4 +187,8 @@ impl WebhookForwarder {
             (outcome, call.acknowledged.into_inner(), call.exchange.into_inner())
         })
     }
+}
+
+fn place_of(message: &TMessage) -> Place {
+    (message.partition_i_d, message.id.clone())
 }

@@ -12,7 +12,7 @@ use hqueue_protocol::id::MessageId;
 
 use super::context::WorkerContext;
 use crate::subscription::checkpoint::CheckpointState;
-use crate::subscription::outcome::{AcceptedRequest, Exchange, Outcome};
+use crate::subscription::outcome::{AcceptedRequest, BrokenRequest, Exchange, Outcome};
 use crate::subscription::report::{Call, CallTally, InFlightCall, Mover, What};
 use crate::time::Moment;
 
@@ -30,8 +30,9 @@ pub(super) enum Circumstances<'a, 'r> {
 pub(super) struct CallReport<'a> {
     pub(super) call: Call,
     pub(super) outcome: &'a Outcome,
-    /// May include requests that an earlier report of the same call has covered.
+    /// Both may include requests that another report of the same call covers.
     pub(super) accepted: Vec<AcceptedRequest>,
+    pub(super) broken: Vec<BrokenRequest>,
     pub(super) tally: &'a mut CallTally,
     /// The call goes on with further messages.
     pub(super) is_partial: bool,
@@ -114,7 +115,7 @@ impl EndingRecorder {
     }
 
     fn enter_call(&self, ending: Ending, report: CallReport<'_>) {
-        let CallReport { mut call, outcome, mut accepted, tally, is_partial, is_one_by_one } = report;
+        let CallReport { mut call, outcome, mut accepted, broken, tally, is_partial, is_one_by_one } = report;
         let reporter = &self.context.reporter;
         let jobs = u32::try_from(ending.messages).unwrap_or(u32::MAX);
         if ending.how == How::Declined {
@@ -131,6 +132,10 @@ impl EndingRecorder {
             }
         }
         call.ids = tried(ending, outcome, is_one_by_one);
+        for request in broken.into_iter().filter(|request| (call.first..=call.last).contains(&request.first)) {
+            let ended = request.ended;
+            reporter.calls.note_at(self.partition, What::Call(call.broken_part(request)), ended);
+        }
         accepted.retain(|request| call.first <= request.id && Some(request.id) <= call.consumed_to);
         if accepted.is_empty() {
             return self.context.note(self.partition, What::Call(call));

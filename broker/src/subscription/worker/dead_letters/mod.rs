@@ -11,6 +11,7 @@
 //! messages for `removal`. Three related things are elsewhere: whether a failure is the last (`fail/judge.rs` in `hqueue_delivery`), a
 //! letter's headers (`broker/src/catalog/letter_format.rs`), and the dead-letter queue itself (`broker/src/dead_letters/`).
 
+mod cause;
 pub mod gate;
 pub mod removal;
 mod replayed;

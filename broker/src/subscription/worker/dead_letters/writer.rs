@@ -12,7 +12,7 @@ use hqueue_storage::store::StoreError;
 use tokio::time::{sleep, timeout};
 
 use super::gate::{LetterPass, WRITE_BYTES};
-use super::removal;
+use super::{cause, removal};
 use crate::memory::Tenant;
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::subscription::letter::DeadLetter;
@@ -116,7 +116,8 @@ async fn store(worker: &Arc<SubscriptionWorker>) -> Result<(), String> {
     let turn = context.letter_gate.enter().await;
     let limit = if context.letter_gate.is_open() { BATCH_BYTES / LETTER_BYTES } else { 1 };
     let action = worker.update(|state| if has_letters(context, state) { state.poll(Demand::Letters(limit)) } else { None });
-    let Some(Action::StoreLetters(letters)) = action else { return Ok(()) };
+    let Some(Action::StoreLetters(mut letters)) = action else { return Ok(()) };
+    cause::add_to(&mut letters, context, worker.partition());
     removal::spare(worker, &letters).await;
     let fates = write(worker, &letters, turn).await?;
     worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(fates)));

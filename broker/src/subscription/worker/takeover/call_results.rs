@@ -135,7 +135,7 @@ impl CallEnd {
             End::Deferred { ms } => Reply::Deferred(Duration::from_millis(ms)),
             End::Busy { has_evidence } => Reply::Busy { has_evidence },
             End::Failed { is_attempt, has_evidence, is_outage, is_crash } => {
-                Reply::Failed(Failure { is_attempt, has_evidence, is_outage, is_spared: false, is_crash })
+                Reply::Failed(Failure { is_attempt, has_evidence, is_outage, is_spared: false, is_crash, retry_after: None })
             }
         }
     }
