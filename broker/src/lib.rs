@@ -53,7 +53,7 @@ pub use memory::MIN_MEMORY_LIMIT;
 pub use migrate::{MigrationError, MigrationObserver, migrate};
 pub use options::{
     Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, OutboxOptions, PostgresOptions, PostgresUrl,
-    ProcessOptions, SMALLEST_TAIL_CACHE, Store, memory_limit,
+    ProcessOptions, SMALLEST_TAIL_CACHE, Store, WebhookProxy, memory_limit,
 };
 #[doc(hidden)]
 pub use problem::older as older_brokers;

@@ -1,20 +1,24 @@
 //! Every option of a broker, with its effect, unit, default and limits.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use hqueue_coordination::zookeeper::{ZooKeeperOptions, ZooKeeperOptionsError};
 
 use hqueue_hbase::store::HBaseOptions;
 #[cfg(feature = "postgres")]
 pub use hqueue_postgres::PostgresUrl;
 use hqueue_protocol::limits;
+use hqueue_protocol::text::trim;
 use hqueue_security::Security;
 use hqueue_storage::store::Durability;
 
-use hqueue_metadata::check_address;
+use hqueue_metadata::{check_address, is_address};
 use hqueue_protocol::dial::AllowRule;
 
 use crate::memory::{DEFAULT_TAIL_CACHE, effective_limit};
@@ -92,6 +96,8 @@ pub struct ProcessOptions {
     pub dropped_log_lines: Option<fn() -> u64>,
     /// The destinations that the broker may push to. Empty allows all.
     pub push_allow: Vec<AllowRule>,
+    /// Send all webhooks through this proxy. Default: connect directly.
+    pub webhook_proxy: Option<WebhookProxy>,
     /// Push nothing, connect to no subscriber, relay no outbox and let no message expire. This is for starting a restored copy.
     pub hold_delivery: bool,
     pub http_api: HttpApi,
@@ -106,6 +112,48 @@ pub struct ProcessOptions {
     pub postgres: Option<PostgresOptions>,
     /// The outboxes to relay.
     pub outboxes: Vec<OutboxOptions>,
+}
+
+/// The HTTP proxy through which a broker sends all webhooks. Neither its `Debug` output nor any error contains its credentials.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct WebhookProxy {
+    /// `host:port`.
+    pub(crate) address: String,
+    pub(crate) authorization: Option<String>,
+}
+
+impl WebhookProxy {
+    /// Parses `http://HOST:PORT`.
+    pub fn new(url: &str) -> Result<Self, &'static str> {
+        let expected = "expected http://HOST:PORT";
+        let (scheme, rest) = trim(url).split_once("://").ok_or(expected)?;
+        let address = rest.strip_suffix('/').unwrap_or(rest);
+        if address.contains('@') {
+            Err("the URL cannot have credentials; use --webhook-proxy-auth-file or HQUEUE_WEBHOOK_PROXY_AUTH")
+        } else if scheme.eq_ignore_ascii_case("https") {
+            Err("TLS to the proxy itself is not supported; use http://HOST:PORT, which keeps https:// webhooks encrypted")
+        } else if scheme.eq_ignore_ascii_case("http") && !address.contains('/') && is_address(address) {
+            Ok(Self { address: address.to_owned(), authorization: None })
+        } else {
+            Err(expected)
+        }
+    }
+
+    /// Adds `USER:PASSWORD`, for basic authentication.
+    pub fn with_credentials(self, credentials: &str) -> Result<Self, &'static str> {
+        let credentials = trim(credentials);
+        if !credentials.contains(':') || credentials.contains(char::is_control) {
+            return Err("expected one line with USER:PASSWORD");
+        }
+        Ok(Self { authorization: Some(format!("Basic {}", STANDARD.encode(credentials))), ..self })
+    }
+}
+
+impl fmt::Debug for WebhookProxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WebhookProxy").field("address", &self.address).finish_non_exhaustive()
+    }
 }
 
 /// A cluster on PostgreSQL.

@@ -63,7 +63,8 @@ pub(crate) fn warn_about_ignored_variables(program: &Command, matches: &ArgMatch
 /// Warns about a variable such as `HQUEUE_CONECT`. Others with the prefix may be the user's own, or come from Kubernetes.
 pub(crate) fn warn_about_mistyped_variables(program: &Command) {
     let of_flags = program.get_subcommands().flat_map(Command::get_arguments).filter_map(|option| option.get_env()?.to_str());
-    let known: BTreeSet<_> = of_flags.chain(["HQUEUE_TOKEN", "HQUEUE_LOG", "HQUEUE_LOG_FORMAT"]).collect();
+    let known: BTreeSet<_> =
+        of_flags.chain(["HQUEUE_TOKEN", "HQUEUE_LOG", "HQUEUE_LOG_FORMAT", "HQUEUE_WEBHOOK_PROXY_AUTH"]).collect();
     for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
         let upper = name.to_ascii_uppercase();
         let is_meant = |known: &&&str| strsim::osa_distance(&upper, known) <= 1 && std::env::var_os(known).is_none();
@@ -103,7 +104,8 @@ fn load(path: &Path, program: &Command, command: &Command, given: &ArgMatches) -
     Ok(flags)
 }
 
-fn read(path: &Path) -> Result<TextFile, Failure> {
+/// Reads a file that a broker needs at its start.
+pub(crate) fn read(path: &Path) -> Result<TextFile, Failure> {
     // The broker may re-execute itself (see `allocator`), and would then find a pipe empty.
     if path == Path::new("-") || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return Err(Failure::failed(format!("cannot read {}: expected a regular file", path.display())));

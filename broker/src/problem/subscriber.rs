@@ -35,6 +35,9 @@ pub fn decide(status: &mut TSubscriptionStatus, queue: &str, findings: &Findings
     }
     problems.extend(of_keys(status));
     problems.extend(of_ready_messages(status, findings, &problems));
+    if findings.is_cut_off {
+        problems.retain(|problem| !matches!(Kind::of(problem), Kind::Retrying | Kind::EndpointDown));
+    }
     for topic in status.paused_topics.iter().flatten().take(LISTED_TASKS) {
         let summary = format!("topic {} is paused", escaped(topic));
         problems.push(TProblem { topic: Some(topic.clone()), ..Kind::TaskPaused.problem(summary) });

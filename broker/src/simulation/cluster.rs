@@ -186,7 +186,7 @@ impl Broker {
         let placement = applicant.join(&coordinator, true, &scope).await.unwrap();
         let memory = MemoryBudgets::new(cluster.memory_limit.or(Some(MIN_MEMORY_LIMIT)), DEFAULT_TAIL_CACHE, MAX_MESSAGE_BYTES);
         let services = Services::start(
-            Foundation { identity, access, metadata, store, placement, push, hold_delivery: false, scope },
+            Foundation { identity, access, metadata, store, placement, push, proxy: None, hold_delivery: false, scope },
             &memory,
         )
         .await

@@ -204,8 +204,9 @@ async fn start_services(
     };
     let lookups = Lookups::new(memory.budget(Use::Lookups), scope.clone());
     let push = config.push_dial([Some(address), http_address, identity.address.parse().ok()], lookups);
+    let proxy = config.webhook_proxy.clone();
     let foundation =
-        Foundation { identity, access, metadata, store, placement, push, hold_delivery: config.hold_delivery, scope };
+        Foundation { identity, access, metadata, store, placement, push, proxy, hold_delivery: config.hold_delivery, scope };
     let services = Services::start(foundation, memory).await?;
     let api = Arc::clone(&services.api);
     services.context.scope.spawn_until_stop(async move { api.figures().record_history().await });

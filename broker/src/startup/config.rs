@@ -14,7 +14,7 @@ use super::advertised::check_advertised;
 use super::start_error::StartError;
 use crate::api::AccessControl;
 use crate::lookups::Lookups;
-use crate::options::{Coordination, HttpApi, Options, OutboxOptions, PostgresOptions, ProcessOptions, Store};
+use crate::options::{Coordination, HttpApi, Options, OutboxOptions, PostgresOptions, ProcessOptions, Store, WebhookProxy};
 
 /// Where messages are stored.
 #[derive(Debug)]
@@ -42,6 +42,7 @@ pub struct Config {
     pub http_api: HttpApi,
     pub access: Arc<AccessControl>,
     push_allow: Vec<AllowRule>,
+    pub webhook_proxy: Option<WebhookProxy>,
     pub hold_delivery: bool,
     pub memory_limit: Option<usize>,
     pub tail_cache_bytes: usize,
@@ -82,6 +83,7 @@ impl Config {
             http_api: process.http_api,
             access: Arc::new(AccessControl::new(process.security, process.allow_plaintext)),
             push_allow: process.push_allow,
+            webhook_proxy: process.webhook_proxy,
             hold_delivery: process.hold_delivery,
             memory_limit: process.memory_limit,
             tail_cache_bytes: options.tail_cache_bytes,

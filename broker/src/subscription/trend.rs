@@ -79,11 +79,16 @@ impl Subscription {
         self.is_failing_customer_here() || self.status().conditions.is_failing_elsewhere.load(Relaxed)
     }
 
+    /// Whether its webhook waits for this broker's proxy.
+    pub fn is_cut_off(&self) -> bool {
+        self.status().group().endpoints().iter().any(|endpoint| endpoint.is_cut_off())
+    }
+
     fn is_failing_customer_here(&self) -> bool {
         let digest = self.digest().get();
         let is_very_late = digest.as_ref().is_some_and(|digest| digest.is_very_late);
         let has_backlog = digest.is_some_and(|digest| digest.lag() > 0);
-        self.reporter().is_customer() && (is_very_late || self.reporter().trouble.is_failing(has_backlog))
+        self.reporter().is_customer() && (is_very_late || self.reporter().trouble.is_failing(has_backlog)) && !self.is_cut_off()
     }
 }
 

@@ -49,8 +49,17 @@ pub(super) async fn start_within(
         outboxes: Vec::new(),
     };
     let (placement, push, scope) = (Placement::Standalone, Default::default(), TaskScope::current());
-    let foundation =
-        Foundation { identity, access, metadata: metadata.clone(), store, placement, push, hold_delivery: false, scope };
+    let foundation = Foundation {
+        identity,
+        access,
+        metadata: metadata.clone(),
+        store,
+        placement,
+        push,
+        proxy: None,
+        hold_delivery: false,
+        scope,
+    };
     let services = Services::start(foundation, memory).await.unwrap();
     let spec = TQueueSpec { name: Some("q".into()), partitions: Some(2), ttl_seconds: Some(600), ..Default::default() };
     services.api.queues().create(client(), rpc::CreateQueueArgs { spec }).await.unwrap();

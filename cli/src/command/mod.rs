@@ -43,6 +43,7 @@ mod pause;
 mod poll;
 mod positions;
 mod postgres_url;
+mod proxy_flags;
 mod put;
 mod resend;
 mod resume;

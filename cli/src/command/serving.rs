@@ -12,6 +12,7 @@ use hqueue_protocol::dial::AllowRule;
 use hqueue_protocol::size;
 
 use super::postgres_url::{self, ParsedUrl};
+use super::proxy_flags::ProxyFlags;
 use super::security_flags::SecurityFlags;
 use crate::failure::Failure;
 use crate::paths;
@@ -110,6 +111,8 @@ pub(crate) struct Serving {
     /// can make the broker connect to any host.
     #[arg(long, value_name = "RULE", value_delimiter = ',', hide_short_help = true)]
     push_allow: Vec<AllowRule>,
+    #[command(flatten)]
+    proxy: ProxyFlags,
     /// Push nothing, connect to no subscriber, relay no outbox and let no message expire.
     ///
     /// Use it to start a restored copy, which would otherwise deliver to your production endpoints. Puts, scans and polls still
@@ -211,6 +214,7 @@ impl Serving {
         process.memory_limit = self.memory_limit;
         process.dropped_log_lines = Some(crate::stderr::dropped_lines);
         process.push_allow.clone_from(&self.push_allow);
+        process.webhook_proxy = self.proxy.proxy()?;
         process.hold_delivery = self.hold_delivery;
         process.hbase_own_tables = self.hbase_own_tables;
         process.http_api = match self.http_api {

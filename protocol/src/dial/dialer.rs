@@ -1,7 +1,7 @@
 //! Resolves a name and connects to one of its addresses.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::options::DialOptions;
 use super::targets::Targets;
+use super::tunnel::TunnelDown;
 use crate::address::{host_of, split_tls};
 use crate::tls::{OfferHistory, Stream, TlsConnector};
 
@@ -43,6 +44,7 @@ struct State {
     /// The last lookup that succeeded.
     resolved_at: Option<Instant>,
     lookup_failed: bool,
+    is_cut_off: bool,
     /// At most one background lookup, aborted with the dialer.
     lookup: JoinSet<()>,
 }
@@ -70,6 +72,7 @@ impl Dialer {
             looked_up_at: Instant::now(),
             resolved_at: None,
             lookup_failed: false,
+            is_cut_off: false,
             lookup: JoinSet::new(),
         };
         let literal = split_tls(&name).1.parse().ok();
@@ -93,6 +96,13 @@ impl Dialer {
         split_tls(self.name()).0
     }
 
+    /// Whether the latest attempt to connect failed because the proxy is down, and so says nothing about the destination.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        self.shared.state.lock().is_cut_off
+    }
+
     /// Resolves the name, connects and performs any TLS handshake, all within `timeout`. Keep the lease as long as the stream.
     /// Cancel-safe.
     pub async fn connect_stream(&self, timeout: Duration) -> io::Result<(Stream, Lease)> {
@@ -103,7 +113,9 @@ impl Dialer {
             let stream = timeout_at(deadline, network.connect(lease.address)).await.map_err(|_| timed_out(timeout))??;
             return Ok((stream, lease));
         }
-        let (socket, lease) = self.connect_tcp(timeout).await?;
+        let connected = self.connect_tcp(timeout).await;
+        self.shared.state.lock().is_cut_off = connected.as_ref().is_err_and(TunnelDown::is_cause_of);
+        let (socket, lease) = connected?;
         let stream = self.secure(socket, lease.address, deadline).await.inspect_err(|_| lease.report_failure())?;
         Ok((stream, lease))
     }
@@ -130,11 +142,24 @@ impl Dialer {
     }
 
     async fn open_if_allowed(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        let Some(allow) = &self.shared.options.allow else { return open(address).await };
+        let DialOptions { allow, tunnel, .. } = &self.shared.options;
         let denied = |denied| io::Error::new(io::ErrorKind::PermissionDenied, denied);
-        allow.check(host_of(self.name()), address).map_err(denied)?;
+        if let Some(allow) = allow {
+            allow.check(host_of(self.name()), address).map_err(denied)?;
+        }
+        if let Some(tunnel) = tunnel {
+            // A tunnel's socket does not show whether it leads back to this machine, but only a local address can be bound.
+            if let Some(Err(own_port)) = allow.as_ref().map(|allow| allow.check_connected(address, address))
+                && UdpSocket::bind((address.ip().to_canonical(), 0)).is_ok()
+            {
+                return Err(denied(own_port));
+            }
+            return tunnel.open(address).await;
+        }
         let socket = open(address).await?;
-        allow.check_connected(socket.local_addr()?, address).map_err(denied)?;
+        if let Some(allow) = allow {
+            allow.check_connected(socket.local_addr()?, address).map_err(denied)?;
+        }
         Ok(socket)
     }
 
@@ -152,6 +177,9 @@ impl Dialer {
             };
             self.shared.state.lock().record(resolved).or_else(|error| if has_fallback { Ok(()) } else { Err(error) })?;
             let connected = timeout_at(deadline, self.connect_to_any()).await;
+            if let (Err(_), Some(tunnel)) = (&connected, &self.shared.options.tunnel) {
+                tunnel.check().await?;
+            }
             connected.map_err(|_| timed_out(timeout))?
         })
     }
@@ -175,6 +203,7 @@ impl Dialer {
             tokio::select! {
                 Some(attempt) = attempts.next() => match attempt {
                     Ok(connected) => return Ok(connected),
+                    Err(error) if TunnelDown::is_cause_of(&error) => return Err(error),
                     Err(error) => last_error = error,
                 },
                 () = sleep(STAGGER) => {}

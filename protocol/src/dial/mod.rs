@@ -13,6 +13,7 @@ mod dialer;
 mod options;
 mod public;
 mod targets;
+mod tunnel;
 
 pub use crate::address::split_tls;
 pub use allow::{AllowList, AllowRule, Denied};
@@ -20,3 +21,5 @@ pub use dialer::{Dialer, Lease};
 #[doc(hidden)]
 pub use options::Network;
 pub use options::{DialOptions, Resolver, SystemResolver};
+#[doc(hidden)]
+pub use tunnel::{Tunnel, TunnelDown};

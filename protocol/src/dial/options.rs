@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::allow::AllowList;
+use super::tunnel::Tunnel;
 use crate::tls::{Stream, TlsConnector};
 
 /// Turns `host:port` into addresses.
@@ -50,6 +51,9 @@ pub struct DialOptions {
     pub tls: Option<TlsConnector>,
     /// Default: every address is allowed.
     pub allow: Option<Arc<AllowList>>,
+    /// Opens every connection through a proxy.
+    #[doc(hidden)]
+    pub tunnel: Option<Arc<dyn Tunnel>>,
     /// For simulations, in which every name is an IP address.
     #[doc(hidden)]
     pub network: Option<Arc<dyn Network>>,
@@ -65,6 +69,7 @@ impl Default for DialOptions {
             stale_after: Duration::from_secs(60),
             tls: None,
             allow: None,
+            tunnel: None,
             network: None,
         }
     }

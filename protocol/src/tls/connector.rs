@@ -11,7 +11,7 @@ use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 
-use super::error::{Rejection, TlsError, explain};
+use super::error::{Rejection, TlsError, explain, incompatibility};
 use super::offer::{Offer, OfferHistory};
 use super::pem::{Identity, Roots};
 use super::provider::provider;
@@ -144,9 +144,9 @@ fn handshake_failed(error: io::Error) -> io::Error {
     let kind = error.kind();
     let reason = match kind {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-            "the peer closed the connection; it may expect plaintext".to_owned()
+            "the peer closed the connection; it may expect plaintext, or support only old TLS versions or ciphers".to_owned()
         }
-        _ => error.to_string(),
+        _ => incompatibility(&error).map_or_else(|| error.to_string(), |advice| format!("{error}; {advice}")),
     };
     io::Error::new(kind, format!("TLS handshake failed: {reason}"))
 }
@@ -154,5 +154,28 @@ fn handshake_failed(error: io::Error) -> io::Error {
 impl fmt::Debug for TlsConnector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TlsConnector").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_with_only_old_versions_or_ciphers_gets_advice() {
+        let alert = |description| vec![21, 3, 1, 0, 2, 2, description];
+        // A `ServerHello` for TLS 1.0 with RSA and AES-CBC.
+        let old_hello = [&[22, 3, 1, 0, 42, 2, 0, 0, 38, 3, 1][..], &[7; 32], &[0, 0, 0x2f, 0]].concat();
+        for reply in [alert(40), alert(70), alert(71), old_hello] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let (mut server, _) = listener.accept().await.unwrap();
+            server.write_all(&reply).await.unwrap();
+            let error = TlsConnector::system().unwrap().connect("a.test:443", socket).await.unwrap_err().to_string();
+            assert!(error.contains("it must enable TLS 1.3, or TLS 1.2 with ECDHE"), "{error}");
+        }
     }
 }

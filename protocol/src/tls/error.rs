@@ -82,6 +82,21 @@ pub(super) fn explain(error: io::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
+/// Advice for a client whose handshake may have failed because the server has no version or cipher in common with it.
+pub(super) fn incompatibility(error: &io::Error) -> Option<&'static str> {
+    match error.get_ref()?.downcast_ref()? {
+        Error::PeerIncompatible(_) | Error::AlertReceived(AlertDescription::ProtocolVersion) => {
+            Some("the server's TLS is too old: it must enable TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20")
+        }
+        // Servers also send the first alert for a name that they do not serve.
+        Error::AlertReceived(AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity) => Some(
+            "the server may have only old ciphers, or no certificate for this name: \
+             it must enable TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20",
+        ),
+        _ => None,
+    }
+}
+
 fn rejection(alert: AlertDescription) -> Option<&'static str> {
     Some(match alert {
         AlertDescription::UnknownCA => "the peer does not trust the CA that signed our certificate",

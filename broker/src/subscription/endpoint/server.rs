@@ -147,6 +147,11 @@ impl Endpoint {
         health.needs_ping() && health.is_failing()
     }
 
+    /// See [`Connector::is_cut_off`].
+    pub fn is_cut_off(&self) -> bool {
+        self.connector.lock().is_cut_off()
+    }
+
     /// Whether a message that waits for it is only waiting for its turn. A worker's heartbeats show that even while its jobs fail.
     pub fn is_answering(&self) -> bool {
         let worst = if self.worker.is_some() { State::Suspect } else { State::Healthy };

@@ -11,11 +11,14 @@ use super::spec::{EndpointSpec, Reach};
 use super::stream::{Opener, StreamEndpoint};
 use super::thrift::ThriftServer;
 use super::webhook::Webhook;
+use crate::webhook::{ProxyClient, WebhookTarget};
 
 #[derive(Debug)]
 pub struct Network {
     /// The TLS settings and the allow-list.
     pub dial: DialOptions,
+    /// Only webhooks use it.
+    pub proxy: Option<Arc<ProxyClient>>,
     pub attached: Arc<AttachedConsumers>,
 }
 
@@ -26,6 +29,13 @@ impl Network {
             dial.allow = Some(Arc::new(dial.allow.as_deref().cloned().unwrap_or_default().require_public()));
         }
         dial
+    }
+
+    /// Every request to a webhook must use such a dialer, which applies the allow-list and the proxy.
+    pub fn webhook_dialer(&self, target: &WebhookTarget, options: &SubscriptionConfig) -> Dialer {
+        let mut dial = self.dial_options(options);
+        dial.tunnel = self.proxy.clone().map(|proxy| proxy as _);
+        Dialer::new(target.url.dial_address(), dial)
     }
 }
 
@@ -38,7 +48,7 @@ impl Transports for Network {
             Reach::Stream => stream(Opener::Dialer(dialer(spec.address.clone()))),
             Reach::Attached => stream(Opener::Attached(self.attached.get(spec.registration, queue, subscriber))),
             Reach::Webhook(target) => {
-                Arc::new(Webhook::new(target, dialer(target.url.dial_address()), options, queue, subscriber))
+                Arc::new(Webhook::new(target, self.webhook_dialer(target, options), options, queue, subscriber))
             }
         }
     }

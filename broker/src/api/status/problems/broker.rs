@@ -31,6 +31,9 @@ pub fn of_all_queues(context: &Context) -> Vec<TProblem> {
     if let Some(reason) = context.store.outage() {
         add(Kind::Unavailable, format!("{name} cannot reach the message store: {reason}"));
     }
+    if let Some(outage) = context.proxy.as_ref().and_then(|proxy| proxy.outage()) {
+        add(Kind::Unavailable, format!("{name} cannot send webhooks, which wait without using attempts: {outage}"));
+    }
     for text in lost_session(context).into_iter().chain(context.router.conflict()) {
         add(Kind::Unavailable, text);
     }
