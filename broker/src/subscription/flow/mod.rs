@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | [`ServerPolicy`] | `search` and `overload`, up to the threads that probes find | is replaced once it is late (`lateness`) |
 //! | [`StreamPolicy`] | `search` or `burst`, up to a worker's free slots | is replaced once it is late |
-//! | [`WebhookPolicy`] | `search` and `overload`, as far as `queue_time` allows | is replaced after `overtaking` |
+//! | [`WebhookPolicy`] | `search` and `overload`, as far as `queue_time` and `queue_depth` allow | is replaced after `overtaking` |
 //!
 //! If the consumer or the operator states a number of calls, that is the limit: nothing searches, and no call is replaced. Every policy
 //! sizes its calls with `batch_size`. The other modules enforce the options and the broker's memory limit.
@@ -24,6 +24,7 @@ mod lookahead;
 mod overload;
 mod overtaking;
 mod policy;
+mod queue_depth;
 mod queue_time;
 mod ramp;
 mod rate;

@@ -8,6 +8,7 @@
 //! | Only a request that hangs is replaced | Requests time out in the queue (`a_small_pool_is_not_flooded`) |
 //! | In a silence, single extra requests take the newest message | Old messages that hang stop all others (`new_messages_pass_a_backlog_that_hangs`) |
 //! | Those requests get rarer as the silence lasts | They time out in the queue (`a_small_pool_is_not_flooded`) |
+//! | After a timeout in a silence, they are rarer than the webhook's answers | Its queue never shrinks (`a_flooded_webhook_that_has_never_answered_recovers`) |
 //! | Each request that hangs adds a spare connection | Slow customers delay the others (`slow_customers_do_not_delay_the_others`) |
 //! | Spare connections are limited, and a refusal ends a silence | A receiver keeps answering 429 (`a_receiver_that_refuses_gets_few_requests_too_many`) |
 //! | Used connections are closed for a new one that waits | It waits until its timeout (`a_webhook_with_a_thread_per_connection_serves_every_request`) |
@@ -24,7 +25,7 @@ use super::lateness::{Late, Lateness};
 const MARGIN: Duration = Duration::from_millis(300);
 /// In a silence, the next request follows after this fraction of it. So a webhook that takes 5 s to answer has about 15 by then.
 const SILENCE_SHARE: u32 = 4;
-/// A new message never waits much longer than this for such a request.
+/// A new message waits little longer than this for such a request, unless requests have timed out at a webhook that may be slow.
 const MAX_PACE: Duration = Duration::from_secs(1);
 /// Each request that hangs adds a spare connection, which carries new messages past the ones that are about to hang. There can be
 /// this many, or as many as the healthy requests need.
@@ -53,13 +54,22 @@ pub struct Overtaking {
     hanging: u32,
     /// One of the others is on a connection that has never been served.
     is_any_starved: bool,
+    /// Replaces `MAX_PACE` from a timeout until the next answer.
+    draining_pace: Option<Duration>,
 }
 
 impl Overtaking {
     pub fn new(min_patience: Duration) -> Self {
         let mut lateness = Lateness::from_first_call();
         lateness.set_min_patience(min_patience);
-        Self { lateness, last_answer: None, answered: Answered::default(), hanging: 0, is_any_starved: false }
+        Self {
+            lateness,
+            last_answer: None,
+            answered: Answered::default(),
+            hanging: 0,
+            is_any_starved: false,
+            draining_pace: None,
+        }
     }
 
     pub const fn set_min_patience(&mut self, min_patience: Duration) {
@@ -126,6 +136,7 @@ impl Overtaking {
     /// The handler has answered the call's last request, which took this `time`.
     pub fn on_answer(&mut self, call: &Measured, time: Duration, now: Instant) {
         self.last_answer = Some(now);
+        self.draining_pace = None;
         self.answered.on_any_connection = self.answered.on_any_connection.max(now.checked_sub(time));
         if call.is_unproven {
             self.answered.on_new_connection = self.answered.on_new_connection.max(Some(call.started));
@@ -137,6 +148,18 @@ impl Overtaking {
         self.last_answer = Some(now);
     }
 
+    /// A request has timed out that nothing has overtaken. The webhook may still run it, and needs this `pace` to catch up.
+    pub fn on_timeout(&mut self, pace: Duration) {
+        self.draining_pace = (pace > MAX_PACE).then_some(pace);
+    }
+
+    /// Since when a late request that may be in the webhook's queue has waited without any answer.
+    pub fn silent_since(&self) -> Option<Instant> {
+        let waiting = self.lateness.iter().filter(|late| !self.answered.has_overtaken(*late));
+        let oldest = waiting.map(|late| late.since).min()?;
+        Some(self.last_answer.map_or(oldest, |answer| answer.max(oldest)))
+    }
+
     pub fn end(&mut self, call: &Measured) {
         self.lateness.end(call);
         if call.late.is_some() || self.hanging < self.lateness.count() {
@@ -146,10 +169,13 @@ impl Overtaking {
 
     /// How long a request that began in a silence holds back the next one.
     fn pace(&self, call: &Measured) -> Duration {
-        let waiting = self.lateness.iter().filter(|late| !self.answered.has_overtaken(*late));
-        let Some(oldest) = waiting.map(|late| late.since).min() else { return Duration::ZERO };
-        let silent_since = self.last_answer.map_or(oldest, |answer| answer.max(oldest));
-        MAX_PACE.min(call.progressed.saturating_duration_since(silent_since) / SILENCE_SHARE)
+        let Some(silent_since) = self.silent_since() else { return Duration::ZERO };
+        let silence = call.progressed.saturating_duration_since(silent_since);
+        match self.draining_pace {
+            // The silence counts only the requests in flight, so a smaller factor would stop short of the pace.
+            Some(pace) => pace.min(silence * 2),
+            None => MAX_PACE.min(silence / SILENCE_SHARE),
+        }
     }
 
     fn recount(&mut self) {

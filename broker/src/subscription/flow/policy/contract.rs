@@ -48,6 +48,14 @@ pub trait FlowPolicy: Debug + Send {
     /// The consumer has answered a ping after an outage.
     fn on_recovered(&mut self) {}
 
+    /// Until when the consumer gets no calls, because it is still running those that have timed out.
+    fn paused_until(&self, _now: Instant) -> Option<Instant> {
+        None
+    }
+
+    /// The operator has ended that pause.
+    fn resume(&mut self) {}
+
     /// The consumer keeps its calls, but cannot be given more.
     fn is_silent(&self) -> bool {
         false

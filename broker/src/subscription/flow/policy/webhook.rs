@@ -11,11 +11,13 @@ use std::time::Duration;
 
 use hqueue_delivery::Capacity;
 use hqueue_metadata::WebhookFormat;
+use tokio::time::Instant;
 
 use super::contract::FlowPolicy;
 use crate::subscription::flow::call::{CallEnd, Measured};
 use crate::subscription::flow::lateness::MIN_PATIENCE;
 use crate::subscription::flow::overtaking::Overtaking;
+use crate::subscription::flow::queue_depth::QueueDepth;
 use crate::subscription::flow::queue_time::QueueTime;
 use crate::subscription::flow::tuning::{FlowOptions, Load, Tuning};
 use crate::subscription::outcome::Outcome;
@@ -51,13 +53,41 @@ impl Format {
 pub struct WebhookPolicy {
     tuning: Tuning,
     overtaking: Overtaking,
+    depth: QueueDepth,
     format: Format,
 }
 
 impl WebhookPolicy {
     pub fn new(options: FlowOptions) -> Self {
         let format = Format::new(options);
-        Self { tuning: Tuning::new(options), overtaking: Overtaking::new(format.min_patience()), format }
+        let overtaking = Overtaking::new(format.min_patience());
+        Self { tuning: Tuning::new(options), overtaking, depth: QueueDepth::new(options.call_timeout), format }
+    }
+
+    /// The most calls that the webhook can answer in time, plus those that hang and so are not in its queue.
+    fn most_calls(&self) -> u32 {
+        let silence = self.overtaking.silent_since().map_or(Duration::ZERO, |since| since.elapsed());
+        self.depth.limit(silence).saturating_add(self.overtaking.hanging())
+    }
+
+    /// The handler has answered a request after this `time`. One that was overtaken was slow for a reason of its own.
+    fn measure_queue(&mut self, end: CallEnd<'_>, time: Duration) {
+        if !self.is_hanging(end.call) {
+            self.depth.on_answer(end.call.others.saturating_sub(self.overtaking.hanging()), time, end.now);
+        }
+    }
+
+    /// A request has timed out that nothing has overtaken, so it may have waited in the receiver's queue.
+    fn on_timed_out(&mut self, end: CallEnd<'_>, may_be_too_large: bool) {
+        if may_be_too_large {
+            self.tuning.end_call(end, |_| false);
+        }
+        let Some(search) = &mut self.tuning.search else { return };
+        if !may_be_too_large {
+            search.on_timed_out(end.call.started, end.now);
+        }
+        self.depth.on_timeout(end.in_flight <= 1, end.now);
+        self.overtaking.on_timeout(self.depth.draining_pace());
     }
 
     fn on_consumed(&mut self, mut end: CallEnd<'_>, messages: u32) {
@@ -80,6 +110,7 @@ impl WebhookPolicy {
             }
             Format::Json => self.tuning.end_call(end, |_| true),
         }
+        self.measure_queue(end, request_time);
         self.overtaking.on_success(end.call, request_time, end.now);
     }
 }
@@ -87,6 +118,7 @@ impl WebhookPolicy {
 impl FlowPolicy for WebhookPolicy {
     fn reconfigure(&mut self, options: FlowOptions) {
         self.tuning = Tuning::new(options);
+        self.depth = QueueDepth::new(options.call_timeout);
         self.format = Format::new(options);
         self.overtaking.set_min_patience(self.format.min_patience());
     }
@@ -96,12 +128,13 @@ impl FlowPolicy for WebhookPolicy {
     }
 
     fn calls(&self, in_flight: u32) -> u32 {
-        self.fixed_limit().unwrap_or_else(|| self.overtaking.calls(self.tuning.limit(), in_flight))
+        self.fixed_limit().unwrap_or_else(|| self.overtaking.calls(self.tuning.limit(), in_flight).min(self.most_calls()))
     }
 
     fn capacity(&self, load: Load) -> Capacity {
         let mut capacity = self.tuning.capacity(load);
-        capacity.prefers_newest = self.overtaking.is_extra(self.tuning.limit(), load.calls - 1);
+        let limit = self.fixed_limit().unwrap_or_else(|| self.tuning.limit().min(self.depth.limit(Duration::ZERO)));
+        capacity.prefers_newest = self.overtaking.is_extra(limit, load.calls - 1);
         match self.format {
             Format::Raw(_) => {
                 capacity.messages = self.tuning.sizer.size(true);
@@ -125,21 +158,27 @@ impl FlowPolicy for WebhookPolicy {
         match *end.outcome {
             Outcome::Consumed(messages) => self.on_consumed(end, messages),
             Outcome::Failed(_) | Outcome::Rejected(_) | Outcome::Deferred { .. } => {
+                self.measure_queue(end, now - call.progressed);
                 self.overtaking.on_answer(call, now - call.progressed, now);
             }
             Outcome::Busy { .. } => {
                 self.tuning.on_refused(end);
                 self.overtaking.on_refusal(now);
             }
-            // Neither its size nor its message explains the timeout, so it may have waited in the receiver's queue.
-            Outcome::Doubtful { doubt, .. } if doubt.has_timed_out && !doubt.may_be_too_large && !self.is_hanging(call) => {
-                if let Some(search) = &mut self.tuning.search {
-                    search.on_timed_out(call.started, now);
-                }
+            Outcome::Doubtful { doubt, .. } if doubt.has_timed_out && !self.is_hanging(call) => {
+                self.on_timed_out(end, doubt.may_be_too_large);
             }
             _ => self.tuning.end_call(end, |_| false),
         }
         self.overtaking.end(call);
+    }
+
+    fn paused_until(&self, now: Instant) -> Option<Instant> {
+        self.depth.paused_until(now)
+    }
+
+    fn resume(&mut self) {
+        self.depth.resume();
     }
 
     fn may_connect_unanswered(&self) -> bool {

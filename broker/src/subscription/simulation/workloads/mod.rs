@@ -3,6 +3,7 @@
 //! The clock is simulated, so the figures do not depend on the machine. They leave out the cost in CPU, for which the number of
 //! requests stands in. `HQUEUE_SEED` varies the handlers' times.
 
+mod bursts;
 mod receiver;
 mod tests;
 mod workload;
@@ -48,8 +49,19 @@ fn run(workload: Workload) -> Figures {
 
 /// Starts a subscriber, and puts its backlog.
 async fn start(workload: Workload, budget: &Arc<DeliveryBudget>) -> (Simulation, Receiver) {
+    let ordering = if workload.keys == 0 { MessageOrder::Partition } else { MessageOrder::Key };
+    let seed = std::env::var("HQUEUE_SEED").map_or(1, |seed| seed.parse().unwrap());
+    start_with(workload, ordering, seed, budget).await
+}
+
+async fn start_with(
+    workload: Workload,
+    ordering: MessageOrder,
+    seed: u64,
+    budget: &Arc<DeliveryBudget>,
+) -> (Simulation, Receiver) {
     let options = SubscriptionOptions {
-        ordering: if workload.keys == 0 { MessageOrder::Partition } else { MessageOrder::Key },
+        ordering,
         call_timeout: Duration::from_millis(workload.timeout_ms),
         window_bytes: workload.window_bytes,
         batch_bytes: workload.window_bytes / 32,
@@ -57,7 +69,6 @@ async fn start(workload: Workload, budget: &Arc<DeliveryBudget>) -> (Simulation,
         max_attempts: 1000,
         ..SubscriptionOptions::default()
     };
-    let seed = std::env::var("HQUEUE_SEED").map_or(1, |seed| seed.parse().unwrap());
     let receiver = Receiver::new(workload);
     let mut simulation = Simulation {
         partitions: workload.partitions + i16::from(workload.has_quiet_partition),
@@ -69,6 +80,7 @@ async fn start(workload: Workload, budget: &Arc<DeliveryBudget>) -> (Simulation,
     };
     simulation.restart().await;
     let mut options = simulation.record().options;
+    options.set("calls", "unlimited").unwrap();
     options.webhook_format = Some(if workload.is_raw { WebhookFormat::Raw } else { WebhookFormat::Json });
     simulation.broker().subscription.set_options(&options);
     let message = if workload.is_backlog_hanging { Message::Hanging } else { Message::Backlog };

@@ -99,6 +99,7 @@ impl Socket {
 
     async fn request(&mut self, messages: &[Message]) -> Result<(), Outcome> {
         let receiver = Arc::clone(&self.receiver);
+        let sent_ms = receiver.now_ms();
         let answer = timeout(Duration::from_millis(receiver.workload.timeout_ms), async {
             self.round_trip().await;
             // The handler continues after a timeout.
@@ -119,6 +120,7 @@ impl Socket {
             }
             Err(_) => {
                 figures.timeouts += 1;
+                figures.timed_out_sent_ms.push(sent_ms);
                 self.thread = None;
                 let may_be_too_large = !receiver.workload.is_raw;
                 let doubt = UnclearFailure { has_timed_out: true, may_be_too_large, can_ping: !self.is_http() };

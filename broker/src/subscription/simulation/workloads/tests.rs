@@ -35,10 +35,10 @@ const SERVER: Workload = Workload {
 };
 const STREAM: Workload = Workload { kind: &EndpointKind::Stream, ..SERVER };
 const JSON: Workload = Workload { kind: &EndpointKind::Webhook, keys: 1000, ..SERVER };
-const RAW: Workload = Workload { is_raw: true, ..JSON };
+pub const RAW: Workload = Workload { is_raw: true, ..JSON };
 
 #[track_caller]
-fn at_most(figure: impl Into<u64>, limit: u64) {
+pub fn at_most(figure: impl Into<u64>, limit: u64) {
     let figure = figure.into();
     println!("{figure} of at most {limit}");
     assert!(figure <= limit, "{figure} exceeds {limit}");

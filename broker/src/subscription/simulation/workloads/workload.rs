@@ -93,6 +93,8 @@ pub struct Figures {
     pub requests: u32,
     pub refusals: u32,
     pub timeouts: u32,
+    /// When those requests were sent.
+    pub timed_out_sent_ms: Vec<u64>,
     /// For each live message, the time from its put to its acceptance.
     delays_ms: Vec<u64>,
 }
