@@ -9,7 +9,6 @@ use crate::lanes::{Bodies, Calls, Classes, LaneId, Lanes, Pacer};
 use crate::read::{Cursor, ReloadDepth, reload};
 use crate::record::Record;
 use crate::redrive::Redrives;
-use crate::shares::Bid;
 use crate::tasks::Recipient;
 
 /// The parts of the state machine that a call is made from.
@@ -33,26 +32,22 @@ pub struct Dispatch<'a> {
     pub can_read: bool,
 }
 
-/// What a partition could send.
-pub fn bid(room: Room<'_>, retry: &RetryState, redrives: Option<&Redrives>, can_read: bool) -> Bid {
-    let mut bid = Bid::default();
-    bid.offers.reserve_exact(room.lanes.index().topics().len());
-    for offer in choose::offers(room.lanes, retry, false) {
-        if offer.share.task.is_none() && room.lanes.is_sorted_by_task() {
-            bid.is_incomplete = true;
-        } else {
-            bid.offers.push(offer);
-        }
+/// Whether [`Dispatch::look`] may add offers to a partition's bid.
+pub fn is_bid_incomplete(room: Room<'_>, retry: &RetryState, can_read: bool) -> bool {
+    let lanes = room.lanes;
+    let has_common = !retry.open_classes(None, lanes.rules().now).and(lanes.index().common().classes()).is_empty();
+    if has_common && lanes.is_sorted_by_task() {
+        return true;
+    } else if !can_read {
+        return false;
     }
-    let can_send = !bid.offers.is_empty();
+    let can_send = has_common || choose::ready_topics(lanes, retry).next().is_some();
     let is_read_in_background = can_send && room.cursor.has_unread();
-    bid.is_incomplete |= can_read && !is_read_in_background && room.wanted_by_key(can_send) > 0;
-    bid.offers.extend(redrives.into_iter().flat_map(Redrives::bids));
-    bid
+    !is_read_in_background && room.wanted_by_key(can_send) > 0
 }
 
 impl Dispatch<'_> {
-    /// The next step toward a complete [`bid`].
+    /// The next step toward a complete bid.
     pub fn look(self) -> Option<Step> {
         let can_send = choose::is_ready(self.lanes, self.retry) || choose::ready_topics(self.lanes, self.retry).next().is_some();
         let wanted = if self.can_read { self.room().wanted_before_call(can_send) } else { 0 };
@@ -111,7 +106,10 @@ impl Dispatch<'_> {
         let depth = self.reload_depth.next(self.lanes, takes_turns.then_some(turn));
         // Further bodies would be dropped again while their lanes wait.
         let is_single = lane.is_isolated() || (lane.key.is_some() && self.pacer.is_some_and(Pacer::is_slow));
-        Some(Step::Reload(reload::range(self.lanes, (id, lane), company, if is_single { 1 } else { depth })))
+        // The messages between cached ones may be those of the stored lanes that are loaded next.
+        let has_stored = self.record.is_some_and(|record| record.has_absent_clean(self.lanes));
+        let cached = (!has_stored).then_some(&*self.bodies);
+        Some(Step::Reload(reload::range(self.lanes, cached, (id, lane), company, if is_single { 1 } else { depth })))
     }
 
     fn room(&self) -> Room<'_> {

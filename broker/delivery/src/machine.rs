@@ -25,7 +25,7 @@ use crate::read::{Cursor, Floor, Intake, ReadLimits, ReloadDepth, Restored, over
 use crate::record::{self, Damaged, Extent, Head, Loader, Query, Record, Recorder, Token};
 use crate::redrive::Redrives;
 use crate::report::{Details, Report, Running, Target};
-use crate::shares::Bid;
+use crate::shares::{Bid, LastBid, Supply};
 use crate::takeover::{Found, Hold, OpenClaim, Scope};
 use crate::tasks::{Recipient, TopicId, Wanted};
 use crate::upkeep::{self, Upkeep};
@@ -59,6 +59,7 @@ pub struct Delivery {
     /// The byte limit of the latest call.
     call_bytes: usize,
     reload_depth: ReloadDepth,
+    last_bid: LastBid,
     /// An endpoint has asked for a call since the bodies were last dropped, so it is worth reading for the next one.
     is_served: bool,
 }
@@ -109,6 +110,7 @@ impl Delivery {
             allowance: MAX_ALLOWANCE,
             call_bytes: options.batch_bytes as usize,
             reload_depth: ReloadDepth::default(),
+            last_bid: LastBid::default(),
             is_served: false,
         }
     }
@@ -120,7 +122,12 @@ impl Delivery {
         let is_tick = matches!(event, Event::Tick { .. });
         let intake = Intake { lanes: &mut self.lanes, record: self.recorder.record(), pacer: self.pacer.as_deref() };
         match event {
-            Event::Tick { memory } => self.limit_memory(memory),
+            Event::Tick { memory } => {
+                self.limit_memory(memory);
+                if let Some(record) = self.recorder.record().filter(|_| self.lanes.index().topics().is_partly_stored()) {
+                    record::take_stock(record, &mut self.lanes, self.allowance);
+                }
+            }
             Event::Review { wall_ms } => self.review(wall_ms),
             Event::Evict => {
                 if std::mem::take(&mut self.bodies).bytes() > 0 {
@@ -399,8 +406,15 @@ impl Delivery {
     }
 
     /// What it could send, for the subscriber's [`Shares`](crate::Shares). Only key ordering has those.
-    pub fn bid(&self, can_read: bool) -> Option<Bid> {
-        self.can_bid().then(|| dispatch::bid(self.room(), &self.retry, self.redrives.as_deref(), can_read && self.phase.reads()))
+    pub fn bid(&mut self, can_read: bool) -> Option<Bid<'_>> {
+        if !self.can_bid() {
+            return None;
+        }
+        let is_incomplete = dispatch::is_bid_incomplete(self.room(), &self.retry, can_read && self.phase.reads());
+        let changed = self.lanes.take_changed_pools();
+        let ordinary = Supply { lanes: &self.lanes, retry: &self.retry };
+        let redriven = self.redrives.as_deref().map(Redrives::supply);
+        Some(Bid::new(ordinary, redriven, changed, is_incomplete, &mut self.last_bid))
     }
 
     /// When the next wait ends, after which an [`Event::Tick`] may bring new needs.
@@ -492,6 +506,7 @@ impl Delivery {
         self.bodies.check()?;
         if let Some(record) = self.recorder.record() {
             record.absent().check()?;
+            record::check_stock(record, &self.lanes, self.allowance)?;
         }
         match &self.redrives {
             Some(redrives) => redrives.check(&self.lanes, &self.calls)?,

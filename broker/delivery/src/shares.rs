@@ -1,12 +1,13 @@
 //! Divides a subscriber's calls among its tasks and its partitions on one broker, under key ordering.
 //!
-//! Each partition that has work posts a [`Bid`], with an [`ShareOffer`] for each of its ready tasks. A free slot goes to the task with the
+//! Each partition that has work posts a [`Bid`], with a [`ShareOffer`] for each of its ready tasks. A free slot goes to the task with the
 //! fewest running calls, and within that to the partition whose next key has the fewest. Ties take turns. If that key has more calls than
 //! its task, those count instead, so a customer who floods ten tasks gets one share and not ten.
 //!
 //! A slot is given away in two steps, because a bid can be incomplete. [`Shares::pick`] prefers a partition that has new messages. That
 //! partition reads them, posts its bid again, and asks [`Shares::decide`] whether the call is really its own.
 
+mod bid;
 mod ledger;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,8 @@ use std::time::Duration;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
+use self::bid::Receipt;
+pub use self::bid::{Bid, LastBid, Supply};
 use self::ledger::Ledger;
 use crate::tasks::{Grant, Share, TaskList};
 
@@ -30,14 +33,6 @@ pub struct ShareOffer {
     pub key_calls: u32,
     /// One of its keys goes before the line.
     pub is_fresh: bool,
-}
-
-/// What a partition could send.
-#[derive(Clone, Debug, Default)]
-pub struct Bid {
-    pub(crate) offers: SmallVec<[ShareOffer; 4]>,
-    /// A [`Demand::Look`](crate::Demand::Look) may add offers.
-    pub(crate) is_incomplete: bool,
 }
 
 /// Whether a partition that has been picked makes the call.
@@ -58,12 +53,15 @@ pub struct Shares {
     bidders: BTreeMap<i16, Bidder>,
     /// Numbers the candidates of all picks, so that those of earlier ones need not be unmarked.
     positions: u64,
+    last_receipt: Receipt,
 }
 
 #[derive(Debug, Default)]
 struct Bidder {
     /// What the ledger has of it, sorted by share.
     offers: SmallVec<[ShareOffer; 4]>,
+    /// That of the bid from which the offers are.
+    receipt: Option<Receipt>,
     is_incomplete: bool,
     /// Only the partitions of one queue compete for the same slots.
     queue: usize,
@@ -77,25 +75,33 @@ struct Bidder {
 }
 
 impl Shares {
-    pub fn post(&mut self, partition: i16, mut bid: Bid) {
+    pub fn post(&mut self, partition: i16, mut bid: Bid<'_>) {
         let bidder = self.bidders.entry(partition).or_default();
-        bid.offers.sort_unstable_by_key(|offer| offer.share);
-        let mut earlier = bidder.offers.iter().peekable();
-        for offer in &bid.offers {
-            if earlier.next_if_eq(&offer).is_some() {
-                continue;
+        self.last_receipt.0 += 1;
+        for share in bid.replace((bidder.receipt, &bidder.offers), self.last_receipt) {
+            let place = bidder.offers.binary_search_by_key(&share, |offer| offer.share);
+            match (place, bid.offer(share)) {
+                (Ok(index), Some(offer)) => {
+                    if let Some(posted) = bidder.offers.get_mut(index).filter(|posted| **posted != offer) {
+                        *posted = offer;
+                        self.ledger.set(partition, offer);
+                    }
+                }
+                (Ok(index), None) => {
+                    bidder.offers.remove(index);
+                    self.ledger.remove(partition, share);
+                }
+                (Err(index), Some(offer)) => {
+                    bidder.offers.insert(index, offer);
+                    self.ledger.set(partition, offer);
+                }
+                (Err(_), None) => {}
             }
-            while let Some(gone) = earlier.next_if(|old| old.share < offer.share) {
-                self.ledger.remove(partition, gone.share);
-            }
-            earlier.next_if(|old| old.share == offer.share);
-            self.ledger.set(partition, *offer);
         }
-        for gone in earlier {
-            self.ledger.remove(partition, gone.share);
-        }
-        bidder.offers = bid.offers;
+        bidder.receipt = Some(self.last_receipt);
         bidder.is_incomplete = bid.is_incomplete;
+        #[cfg(any(test, feature = "checks"))]
+        assert_eq!(*bidder.offers, bid.offers(), "a change of an offer was missed");
     }
 
     pub fn withdraw(&mut self, partition: i16) {
@@ -171,7 +177,7 @@ impl Shares {
 
     fn release_if_idle(&mut self) {
         if self.bidders.is_empty() && !self.ledger.has_calls() {
-            *self = Self::default();
+            *self = Self { last_receipt: self.last_receipt, ..Self::default() };
         }
     }
 

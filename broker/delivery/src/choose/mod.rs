@@ -15,7 +15,7 @@ pub use gather::CallLimits;
 pub use label::{is_ahead_of_line, label_ready};
 pub use missed::Occurrences;
 pub use policy::Policy;
-pub use ready::{is_ready, offers, ready_topics, throttled_until};
+pub use ready::{is_ready, ready_topics, throttled_until};
 pub use room::Room;
 pub use selector::{Leader, Selector};
 pub use step::{Plan, Step};

@@ -4,8 +4,7 @@ use tokio::time::Instant;
 
 use crate::fail::RetryState;
 use crate::lanes::Lanes;
-use crate::shares::ShareOffer;
-use crate::tasks::{Share, TopicId};
+use crate::tasks::TopicId;
 
 /// Whether a lane could be sent now, or at least examined, whichever endpoint asks.
 #[inline]
@@ -28,17 +27,4 @@ pub fn throttled_until(lanes: &Lanes, retry: &RetryState) -> Option<Instant> {
         return None;
     }
     lanes.pools_for(None).filter_map(|(task, pool)| outages.deadline(task, pool.classes(), lanes.rules().now)).min()
-}
-
-/// An offer for each pool that has a ready lane.
-pub fn offers<'a>(lanes: &'a Lanes, retry: &'a RetryState, is_redrive: bool) -> impl Iterator<Item = ShareOffer> + use<'a> {
-    let open = move |task| retry.open_classes(task, lanes.rules().now);
-    let common = lanes.index().common().readiness(open(None)).map(|ready| (None, ready));
-    let tasks =
-        lanes.index().topics().readiness(lanes.roster(), move |task| open(Some(task))).map(|(task, ready)| (Some(task), ready));
-    common.into_iter().chain(tasks).map(move |(task, ready)| ShareOffer {
-        share: Share { task, is_redrive },
-        key_calls: ready.key_calls,
-        is_fresh: ready.is_fresh,
-    })
 }

@@ -81,6 +81,15 @@ impl Outages {
         self.tasks.contains_key(&task)
     }
 
+    pub fn failing_tasks(&self) -> impl Iterator<Item = TopicId> {
+        self.tasks.keys().copied()
+    }
+
+    /// The [`open_classes`](Self::open_classes) of every task that is not failing.
+    pub fn open_to_healthy_tasks(&self, now: Instant) -> Classes {
+        if self.tasks.is_empty() { self.subscriber.open_classes(now) } else { Outage::default().open_classes(now) }
+    }
+
     /// The classes of a pool that may be sent now.
     #[inline]
     pub fn open_classes(&self, pool: Option<TopicId>, now: Instant) -> Classes {
@@ -90,7 +99,7 @@ impl Outages {
         }
         match pool.map(|task| self.tasks.get(&task)) {
             Some(Some(own)) => own.open_classes(now).or(common.and(Classes::of(Class::SUSPECT))),
-            Some(None) => Outage::default().open_classes(now),
+            Some(None) => self.open_to_healthy_tasks(now),
             // These lanes move to the pools of their tasks before they are resent.
             None => common.or(Classes::THROTTLED),
         }

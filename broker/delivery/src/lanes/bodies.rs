@@ -29,6 +29,14 @@ impl Bodies {
         self.slice_of(id).is_some()
     }
 
+    /// The part of a run before its first cached body.
+    pub fn missing(&self, run: Run) -> Run {
+        if self.has(run.first) {
+            return run.below(run.first);
+        }
+        self.slices.range(run.first..run.end()).next().map_or(run, |(cached, _)| run.below(*cached))
+    }
+
     /// The slice that has this message, which may begin with earlier ones.
     pub fn get(&self, id: Ordinal) -> Option<StoredSlice> {
         let first = self.slice_of(id)?;

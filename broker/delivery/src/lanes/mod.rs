@@ -21,6 +21,7 @@ mod backlog;
 mod bloom;
 mod bodies;
 mod calls;
+mod changed;
 mod class;
 pub mod detach;
 mod files;
@@ -48,6 +49,7 @@ pub use backlog::{Backlog, RUN_BYTES};
 pub use bloom::Bloom;
 pub use bodies::Bodies;
 pub use calls::{CallState, Calls, Job, OpenCall};
+pub use changed::{ChangedPools, Stock};
 pub use class::{Class, Classes, Rules, Timeline};
 pub use groups::{GroupEvent, Groups};
 #[cfg(any(test, feature = "checks"))]

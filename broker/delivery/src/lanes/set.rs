@@ -7,6 +7,7 @@ use std::time::Duration;
 use hqueue_metadata::Ordering;
 use tokio::time::Instant;
 
+use super::changed::{ChangedPools, Stock};
 use super::class::{Class, Classes, Rules};
 use super::groups::GroupEvent;
 use super::index::{Entry, Index};
@@ -97,7 +98,7 @@ impl Lanes {
 
     pub fn set_roster(&mut self, roster: Option<Arc<Roster>>) {
         self.roster.clone_from(&roster);
-        self.index.topics().forget_readiness();
+        self.index.topics_mut().note_new_roster();
         self.revision += 1;
         let roster = roster.as_deref().unwrap_or(&EVERY_TOPIC);
         self.adjust_where(|lane| lane.topic_id().is_some_and(|topic| roster.restricts(topic) != lane.is_restricted), |_| ());
@@ -111,6 +112,15 @@ impl Lanes {
 
     pub fn take_turn(&mut self, pool: Option<TopicId>, turn: LeaderChoice) {
         self.index.take_turn(pool, turn);
+    }
+
+    /// The topics' pools that have changed since the last call.
+    pub fn take_changed_pools(&mut self) -> ChangedPools {
+        self.index.topics_mut().take_changed()
+    }
+
+    pub fn set_stock(&mut self, stock: Stock) {
+        self.index.topics_mut().set_stock(stock);
     }
 
     pub const fn latecomers(&self) -> &Latecomers {

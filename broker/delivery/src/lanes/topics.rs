@@ -8,14 +8,14 @@
 //!
 //! A group can have members in several pools. The common pool counts its calls and keeps its pace, and the others follow that.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::class::{Class, Classes};
+use super::changed::{ChangedPools, PoolChanges, Stock};
+use super::class::Class;
 use super::groups::GroupEvent;
 use super::naming::{Group, LaneId};
-use super::pool::{Pool, Readiness, Slot};
+use super::pool::{Pool, Slot};
 use super::turns::LeaderChoice;
 use crate::tasks::{Roster, Topic, TopicId, Unserved};
 
@@ -38,26 +38,12 @@ pub struct TopicPool {
 
 #[derive(Debug, Default)]
 pub struct TopicPools {
-    pools: BTreeMap<TopicId, Cached>,
+    pools: BTreeMap<TopicId, Box<TopicPool>>,
+    changes: PoolChanges,
     /// The pools that have absent or parked lanes.
     partly_stored: BTreeSet<TopicId>,
     /// The pools in which each group has members or parked lanes.
     followers: BTreeSet<(Group, TopicId)>,
-}
-
-/// A partition bids several times for each job, which changes only one of its pools.
-#[derive(Debug)]
-struct Cached {
-    pool: Box<TopicPool>,
-    /// The last result of [`TopicPools::readiness`], with the classes that were open.
-    readiness: Cell<Option<(Classes, Option<Readiness>)>>,
-}
-
-impl Cached {
-    fn pool_mut(&mut self) -> &mut TopicPool {
-        self.readiness.set(None);
-        &mut self.pool
-    }
 }
 
 impl TopicPools {
@@ -74,11 +60,11 @@ impl TopicPools {
     }
 
     pub fn get(&self, topic: TopicId) -> Option<&TopicPool> {
-        self.pools.get(&topic).map(|cached| &*cached.pool)
+        self.pools.get(&topic).map(|pool| &**pool)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &TopicPool> + Clone {
-        self.pools.values().map(|cached| &*cached.pool)
+        self.pools.values().map(|pool| &**pool)
     }
 
     /// The lanes of a pool share one copy of its topic's name.
@@ -98,23 +84,23 @@ impl TopicPools {
         self.iter().filter(|pool| roster.why_unserved(pool.topic.id).is_none())
     }
 
-    /// The served pools that have a ready lane in their `open` classes.
-    pub fn readiness(&self, roster: &Roster, open: impl Fn(TopicId) -> Classes) -> impl Iterator<Item = (TopicId, Readiness)> {
-        self.pools.iter().filter_map(move |(&topic, cached)| {
-            let open = open(topic);
-            let current = || cached.pool.pool.readiness(open).filter(|_| roster.why_unserved(topic).is_none());
-            let (_, readiness) = cached.readiness.get().filter(|(then, _)| *then == open).unwrap_or_else(|| (open, current()));
-            #[cfg(test)]
-            assert_eq!(readiness, current());
-            cached.readiness.set(Some((open, readiness)));
-            Some((topic, readiness?))
-        })
+    pub(super) fn take_changed(&mut self) -> ChangedPools {
+        std::mem::replace(&mut self.changes.since_bid, ChangedPools::none())
     }
 
-    /// Has to follow every change of the roster.
-    pub(super) fn forget_readiness(&self) {
-        for cached in self.pools.values() {
-            cached.readiness.set(None);
+    /// The roster decides which pools are served.
+    pub(super) fn note_new_roster(&mut self) {
+        self.changes = PoolChanges::default();
+    }
+
+    pub fn stock(&self) -> Option<&Stock> {
+        self.changes.stock.as_deref()
+    }
+
+    pub(super) fn set_stock(&mut self, stock: Stock) {
+        match &mut self.changes.stock {
+            Some(old) => **old = stock,
+            None => self.changes.stock = Some(Box::new(stock)),
         }
     }
 
@@ -133,7 +119,7 @@ impl TopicPools {
     }
 
     pub(super) fn take_turn(&mut self, topic: TopicId, turn: LeaderChoice) {
-        if let Some(waiting) = self.pools.get_mut(&topic).map(Cached::pool_mut) {
+        if let Some(waiting) = self.get_mut(topic) {
             waiting.pool.take_turn(turn);
         }
     }
@@ -151,7 +137,7 @@ impl TopicPools {
 
     /// Applies an event about a group's parked lanes.
     pub(super) fn note(&mut self, topic: TopicId, group: Group, event: GroupEvent, common: &mut Pool, limit: u32) {
-        let Some(pool) = self.pools.get_mut(&topic).map(Cached::pool_mut) else { return };
+        let Some(pool) = self.get_mut(topic) else { return };
         pool.pool.note(group, event, NO_LIMIT);
         self.review(topic, group, common, limit);
         self.review_stored(topic);
@@ -159,7 +145,7 @@ impl TopicPools {
 
     /// Sets where the absent lanes of a class begin.
     pub(super) fn set_absent(&mut self, topic: TopicId, class: Class, from: Option<(u64, LaneId)>) {
-        let Some(pool) = self.pools.get_mut(&topic).map(Cached::pool_mut) else { return };
+        let Some(pool) = self.get_mut(topic) else { return };
         match from {
             Some(from) => pool.absent.insert(class, from),
             None => pool.absent.remove(&class),
@@ -171,7 +157,8 @@ impl TopicPools {
     pub(super) fn follow(&mut self, group: Group, common: &Pool) {
         let Some(groups) = common.groups() else { return };
         for (_, topic) in self.followers.range((group, TopicId(0))..=(group, TopicId(u64::MAX))) {
-            if let Some(pool) = self.pools.get_mut(topic).map(Cached::pool_mut) {
+            self.changes.note(*topic, self.pools.len());
+            if let Some(pool) = self.pools.get_mut(topic) {
                 pool.pool.note(group, groups.to_follow(group), NO_LIMIT);
                 // Only the common pool looks up a key's pace.
                 while pool.pool.take_new_key().is_some() {}
@@ -188,7 +175,13 @@ impl TopicPools {
 
     fn open(&mut self, topic: &Arc<Topic>) -> &mut TopicPool {
         let new = || Box::new(TopicPool { topic: Arc::clone(topic), pool: Pool::default(), absent: BTreeMap::new() });
-        self.pools.entry(topic.id).or_insert_with(|| Cached { pool: new(), readiness: Cell::default() }).pool_mut()
+        self.changes.note(topic.id, self.pools.len());
+        self.pools.entry(topic.id).or_insert_with(new)
+    }
+
+    fn get_mut(&mut self, topic: TopicId) -> Option<&mut TopicPool> {
+        self.changes.note(topic, self.pools.len());
+        self.pools.get_mut(&topic).map(|pool| &mut **pool)
     }
 
     fn review_stored(&mut self, topic: TopicId) {
@@ -209,7 +202,8 @@ impl TopicPools {
 
     /// Makes a pool follow a group for as long as it has lanes of it.
     fn review(&mut self, topic: TopicId, group: Group, common: &mut Pool, limit: u32) {
-        let Some(pool) = self.pools.get_mut(&topic).map(Cached::pool_mut) else { return };
+        self.changes.note(topic, self.pools.len());
+        let Some(pool) = self.pools.get_mut(&topic) else { return };
         if pool.pool.groups().is_some_and(|groups| groups.has_lanes(group)) {
             if self.followers.insert((group, topic)) {
                 common.note(group, GroupEvent::FollowerAdded, limit);

@@ -30,7 +30,7 @@ pub fn next_lane<'a>(lanes: &'a Lanes, record: Option<&Record>) -> Option<(LaneI
 /// The messages to read for the next step, up to `depth` from each lane.
 pub fn range(lanes: &Lanes, record: Option<&Record>, depth: u64) -> Option<RangeInclusive<MessageId>> {
     let (id, lane) = next_lane(lanes, record)?;
-    let (first, last) = reload::range(lanes, (id, lane), Classes::of(Class::FORMER), depth).into_inner();
+    let (first, last) = reload::range(lanes, None, (id, lane), Classes::of(Class::FORMER), depth).into_inner();
     // The step ends at the first lane that is not in memory, so reading further would be in vain.
     let limit = record.map_or(Ordinal::MAX, Record::former_from).max(lane.backlog.head().end() - 1);
     Some(first..=id_of(ordinal(last).min(limit)))

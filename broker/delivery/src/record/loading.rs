@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::delayed::Row;
+use smallvec::SmallVec;
 
 use super::absent::Part;
 use super::codec::{decode_lane, decode_piece};
@@ -16,7 +17,8 @@ use super::parked::{order_in_pool, order_of_group};
 use super::state::Record;
 use crate::ids::{Ordinal, Run, ordinal};
 use crate::lanes::{
-    Cause, Class, Classes, Group, GroupEvent, Groups, LANE_BYTES, Lane, LaneId, Lanes, PIECE_RUNS, RUN_BYTES, TopicPool,
+    Cause, ChangedPools, Class, Classes, Group, GroupEvent, Groups, LANE_BYTES, Lane, LaneId, Lanes, PIECE_RUNS, RUN_BYTES,
+    Stock, TopicPool,
 };
 use crate::tasks::{TopicId, Unserved};
 
@@ -76,6 +78,11 @@ impl Sizes {
         let page = (allowance / LANE_BYTES / 32).clamp(2, 512);
         // Checking for `low` lanes takes a step for each.
         Self { page, low: (page / 2).min(64) }
+    }
+
+    /// The sizes for each of this many pools.
+    fn shared(allowance: usize, pools: usize) -> Self {
+        Self::of(allowance / pools.max(1))
     }
 }
 
@@ -219,23 +226,62 @@ pub(super) fn loaded_pools(lanes: &Lanes, allowance: usize) -> (impl Iterator<It
     (pools.clone(), allowance / pools.count().max(1))
 }
 
-fn pool_queries(token: Token, lanes: &Lanes, allowance: usize) -> Vec<Query> {
-    let (pools, share) = loaded_pools(lanes, allowance);
-    let sizes = Sizes::of(share);
-    let mut queries = Vec::new();
-    for TopicPool { topic, pool, absent } in pools {
-        for (&class, &from) in absent {
-            let order = |place| order_in_pool(topic.id, class, place);
-            if pool.files().iter(class, 0).nth(sizes.low - 1).is_none_or(|(place, _)| order(place) > from.0) {
-                let keys = Index::Class(Class::PARKED).keys_between(token, from, (order(Ordinal::MAX), LaneId::MAX));
-                queries.push(Query { token, keys, limit: sizes.page, purpose: Purpose::Pool(topic.id, class) });
-            }
-        }
-        if let Some(groups) = pool.groups() {
-            queries.extend(parked_queries(token, Some(topic.id), groups, sizes));
-        }
+/// Notes which pools need scans, so that [`queries`] has to examine only those and the ones that change from now on.
+pub fn take_stock(record: &Record, lanes: &mut Lanes, allowance: usize) {
+    let (pools, loaded) = pools_in_doubt(lanes, allowance);
+    let sizes = Sizes::shared(allowance, loaded);
+    let lacking = pools.into_iter().filter(|pool| queries_of_pool(record.token, pool, sizes).next().is_some());
+    let in_doubt = ChangedPools::Only(lacking.map(|pool| pool.topic.id).collect());
+    lanes.set_stock(Stock { in_doubt, low: sizes.low, unloaded: lanes.index().topics().len() - loaded });
+}
+
+/// Those of the [`loaded_pools`] that may need a scan, in the same order, and the number of all of them.
+fn pools_in_doubt(lanes: &Lanes, allowance: usize) -> (SmallVec<[&TopicPool; 4]>, usize) {
+    let topics = lanes.index().topics();
+    if let Some(stock) = topics.stock()
+        && let Some(in_doubt) = stock.in_doubt.topics()
+        // When a pool that is not served opens or closes, another may take its place among the listed ones.
+        && in_doubt.iter().all(|topic| lanes.roster().why_unserved(*topic).is_none())
+        && let Some(loaded) = topics.len().checked_sub(stock.unloaded)
+        && Sizes::shared(allowance, loaded).low <= stock.low
+    {
+        let mut pools: SmallVec<[&TopicPool; 4]> = in_doubt.iter().filter_map(|topic| topics.get(*topic)).collect();
+        pools.sort_unstable_by_key(|pool| pool.topic.id);
+        pools.dedup_by_key(|pool| pool.topic.id);
+        return (pools, loaded);
     }
-    queries
+    let pools: SmallVec<_> = loaded_pools(lanes, allowance).0.collect();
+    let loaded = pools.len();
+    (pools, loaded)
+}
+
+fn pool_queries(token: Token, lanes: &Lanes, allowance: usize) -> Vec<Query> {
+    let (pools, loaded) = pools_in_doubt(lanes, allowance);
+    let sizes = Sizes::shared(allowance, loaded);
+    pools.into_iter().flat_map(|pool| queries_of_pool(token, pool, sizes)).collect()
+}
+
+fn queries_of_pool(token: Token, waiting: &TopicPool, sizes: Sizes) -> impl Iterator<Item = Query> + '_ {
+    let TopicPool { topic, pool, absent } = waiting;
+    let classes = absent.iter().filter_map(move |(&class, &from)| {
+        let order = |place| order_in_pool(topic.id, class, place);
+        let is_low = pool.files().iter(class, 0).nth(sizes.low - 1).is_none_or(|(place, _)| order(place) > from.0);
+        is_low.then(|| {
+            let keys = Index::Class(Class::PARKED).keys_between(token, from, (order(Ordinal::MAX), LaneId::MAX));
+            Query { token, keys, limit: sizes.page, purpose: Purpose::Pool(topic.id, class) }
+        })
+    });
+    classes.chain(pool.groups().into_iter().flat_map(move |groups| parked_queries(token, Some(topic.id), groups, sizes)))
+}
+
+/// Checks that examining every pool leads to the same scans as the stock does.
+#[cfg(any(test, feature = "checks"))]
+pub fn check_stock(record: &Record, lanes: &Lanes, allowance: usize) -> Result<(), &'static str> {
+    let (pools, share) = loaded_pools(lanes, allowance);
+    let expected = pools.flat_map(|pool| queries_of_pool(record.token, pool, Sizes::of(share)));
+    let parts = |query: Query| (query.keys, query.limit, query.purpose);
+    let is_right = expected.map(parts).eq(pool_queries(record.token, lanes, allowance).into_iter().map(parts));
+    if is_right { Ok(()) } else { Err("the stock of the pools is outdated") }
 }
 
 /// The groups that have run out of side lanes share a page, unless enough other groups have one ready.

@@ -36,7 +36,9 @@ pub use head::{Damaged, Head, Replay, subscriber_of};
 pub use inspect::finished_ids;
 pub use key_page::KeyPage;
 pub use keys::{Token, head_key, rows_of, token_of};
-pub use loading::{Loader, Query, count_due, page_size, queries, queries_for, queries_for_first};
+#[cfg(any(test, feature = "checks"))]
+pub use loading::check_stock;
+pub use loading::{Loader, Query, count_due, page_size, queries, queries_for, queries_for_first, take_stock};
 pub use parked::has_parked_obstacles;
 pub use recorder::Recorder;
 pub use sieve::{Listing, Sieve};

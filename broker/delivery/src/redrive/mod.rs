@@ -34,7 +34,7 @@ use crate::fail::{self, Poison, Replies, RetryState, poison};
 use crate::ids::{Mark, Ordinal, Run, ordinal};
 use crate::lanes::{Bodies, Calls, Cause, Group, Lane, LaneId, Lanes, Pacer, pace_new_keys};
 use crate::read::{Intake, split};
-use crate::shares;
+use crate::shares::Supply;
 use crate::tasks::{Roster, TopicId};
 
 /// The bodies of two commands, each of which offers up to 2 MiB at a time.
@@ -112,8 +112,8 @@ impl Redrives {
         choose::ready_topics(&self.lanes, &self.retry)
     }
 
-    pub fn bids(&self) -> impl Iterator<Item = shares::ShareOffer> {
-        choose::offers(&self.lanes, &self.retry, true)
+    pub const fn supply(&self) -> Supply<'_> {
+        Supply { lanes: &self.lanes, retry: &self.retry }
     }
 
     pub fn set_roster(&mut self, roster: Option<Arc<Roster>>) {

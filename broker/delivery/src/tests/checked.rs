@@ -96,6 +96,10 @@ impl Checked {
         action
     }
 
+    pub(super) fn bid(&mut self) -> Option<Bid<'_>> {
+        self.delivery.bid(false)
+    }
+
     pub(super) fn letters(&mut self, limit: usize, now: Instant) -> Vec<Letter> {
         if let Some(Action::StoreLetters(letters)) = self.poll(Demand::Letters(limit), now) { letters } else { Vec::new() }
     }

@@ -57,7 +57,9 @@ pub(super) struct Model {
     /// These must not be sent.
     pub(super) set_aside: BTreeSet<usize>,
     pub(super) letters: BTreeSet<usize>,
+    /// The messages that were read from the log, and the reads that were for bodies.
     pub(super) reads: usize,
+    pub(super) reloads: usize,
     pub(super) most_memory: usize,
 }
 
@@ -117,6 +119,7 @@ impl Model {
             set_aside: BTreeSet::new(),
             letters: BTreeSet::new(),
             reads: 0,
+            reloads: 0,
             most_memory: 0,
         }
     }
@@ -524,7 +527,7 @@ impl Model {
     }
 
     fn grant(&mut self, recipient: Recipient<'_>) -> Option<Grant> {
-        self.shares.post(0, self.delivery.bid(false)?);
+        self.shares.post(0, self.delivery.bid()?);
         let Decision::Call(grant) = self.shares.decide(0, recipient.tasks, 1, self.now) else { panic!("it has no rival") };
         grant
     }
@@ -533,6 +536,7 @@ impl Model {
         match action {
             Action::Read(count) => self.read(count),
             Action::Reload(ids, bytes) => {
+                self.reloads += 1;
                 let chunk = self.chunk_of(&ids, bytes);
                 self.handle(Event::Reloaded { from: *ids.start(), chunk });
             }

@@ -23,7 +23,7 @@ pub struct CountedCall {
 }
 
 impl CallShares {
-    pub fn post(&self, partition: i16, bid: Bid) {
+    pub fn post(&self, partition: i16, bid: Bid<'_>) {
         self.shares.lock().post(partition, bid);
     }
 
@@ -33,7 +33,7 @@ impl CallShares {
     }
 
     /// Posts the complete bid of a partition that has been picked, and decides whether it makes the call.
-    pub fn decide(&self, partition: i16, bid: Bid, tasks: Option<&TaskList>, free_slots: u32, now: Instant) -> Decision {
+    pub fn decide(&self, partition: i16, bid: Bid<'_>, tasks: Option<&TaskList>, free_slots: u32, now: Instant) -> Decision {
         let mut shares = self.shares.lock();
         shares.post(partition, bid);
         shares.decide(partition, tasks, free_slots, now)

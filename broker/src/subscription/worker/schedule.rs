@@ -183,7 +183,8 @@ impl SubscriptionWorker {
     }
 
     fn post_bid(&self, state: &mut WorkerState, now: Instant) {
-        match state.delivery.bid(state.reading.can_read(now)).filter(|_| !state.is_closed()) {
+        let is_closed = state.is_closed();
+        match state.delivery.bid(state.reading.can_read(now)).filter(|_| !is_closed) {
             Some(bid) => {
                 state.scheduling.has_bid = true;
                 self.context.group().shares.post(self.partition(), bid);
