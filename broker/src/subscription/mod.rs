@@ -76,7 +76,7 @@ mod worker;
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
 pub use digest::{Behind, Digest};
 #[cfg(test)]
-pub use endpoint::{JOB_WAKEUPS, ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS, TRUSTS_NAMES};
+pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS, JOB_WAKEUPS, TRUSTS_NAMES};
 pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
 pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};
@@ -94,8 +94,8 @@ pub use resumes::ResumeVia;
 pub use status::{Status, SubscriptionState};
 pub use subscription::{Subscription, TASK_SUBSCRIBER, is_for_workers};
 pub use transport::{
-    STREAM_TIMER_STEP,
-    AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, TestResponse, Transports, WebhookForwarder, Worker,
+    AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, STREAM_TIMER_STEP, Takes, TestResponse,
+    Transports, WebhookForwarder, Worker,
 };
 pub use trend::Trend;
 #[cfg(test)]
