@@ -194,6 +194,17 @@ fn a_job_runs_again_only_after_its_worker_dies_or_its_time_is_up() {
 }
 
 #[test]
+fn a_job_that_takes_exactly_its_time_limit_succeeds() {
+    simulate(seeds(2), async || {
+        let (mut scene, _brokers) = Scene::new(1, &[("max-run-time", "10s")], |_| Duration::from_secs(10)).await;
+        scene.add_workers(1, 1).await;
+        scene.put(0..1, 1).await;
+        seconds(30).await;
+        scene.check_each_ran_once("partition").await;
+    });
+}
+
+#[test]
 fn running_jobs_are_not_polled() {
     simulate(seeds(2), async || {
         let (mut scene, _brokers) = Scene::new(1, &[("ordering", "key")], |_| HOUR).await;

@@ -37,6 +37,8 @@ use crate::subscription::transport::{Ending, Job, Link, Lost, Report};
 
 /// How often a job is checked while it is about to be cancelled or released, or its stream is lost. It bounds how late that is acted on.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// A job is cancelled this long after its time limit, which counts from the push. A handler that takes exactly that long still succeeds.
+const RESULT_ALLOWANCE: Duration = Duration::from_millis(250);
 /// Under `auto`, a job that may become late is checked after this part of its age, so the checks become rare as it runs.
 const LATENESS_DIVISOR: u32 = 4;
 /// A job gets this long to finish before it is released, which spares the next owner its wait.
@@ -128,7 +130,7 @@ impl Supervisor<'_> {
                 break Err(Outcome::GivenBack);
             }
             let (limit, setting) = self.time_limit();
-            if age.saturating_add(since.elapsed()) >= limit {
+            if age.saturating_add(since.elapsed()) >= overdue_age(limit) {
                 if context.options().relaxes_key_order() {
                     // The move would not wait for the cancellation, and the timeout would then not count. The next owner applies it.
                     if context.gate.is_leaving(self.0.source.partition()) && !context.attached.is_last_stop() {
@@ -159,7 +161,7 @@ impl Supervisor<'_> {
 
     /// How long a job of this age can be left alone.
     fn next_check(&self, age: Duration, is_late: bool) -> Duration {
-        let time_left = self.time_limit().0.saturating_sub(age);
+        let time_left = overdue_age(self.time_limit().0).saturating_sub(age);
         let may_add_call = !is_late && self.0.endpoint.slots().is_none();
         if may_add_call { time_left.min(CHECK_INTERVAL.max(age / LATENESS_DIVISOR)) } else { time_left }
     }
@@ -293,4 +295,9 @@ impl Supervisor<'_> {
             }
         }
     }
+}
+
+/// The age at which a job with this time limit is cancelled. A limit below the allowance could be used up by the network alone.
+fn overdue_age(limit: Duration) -> Duration {
+    limit.max(RESULT_ALLOWANCE).saturating_add(RESULT_ALLOWANCE)
 }
