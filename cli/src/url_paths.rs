@@ -4,6 +4,8 @@
 
 use std::io::{self, Write};
 
+use hqueue_protocol::text::GAP;
+
 const MASK: &str = "***";
 
 /// Each write must be a whole line, of text or of JSON.
@@ -22,16 +24,18 @@ impl<W: Write> Write for WithoutUrlPaths<W> {
 
 fn hide(line: &str) -> String {
     let mut shown = String::with_capacity(line.len());
+    let is_json = line.starts_with('{');
     let mut rest = line;
     while let Some((before, after)) = rest.split_once("://") {
         shown.push_str(before);
         shown.push_str("://");
         rest = after;
-        let scheme = before.rsplit(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default().to_ascii_lowercase();
-        let (url, tail) = after.split_at(url_length(after));
-        // An escape such as `\n` may precede the scheme.
+        let before_scheme = before.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+        let scheme = before.split_at(before_scheme.len()).1.to_ascii_lowercase();
+        let (url, tail) = after.split_at(url_length(after, is_json, before_scheme.ends_with('"')));
+        // An escape such as `\n` may precede the scheme. In a shortened URL, the path may begin within the gap.
         if (scheme.ends_with("http") || scheme.ends_with("https"))
-            && let Some((host, path)) = url.split_once('/')
+            && let Some((host, path)) = url.split_once(['/', GAP])
             && !matches!(path, "" | "?***")
         {
             shown.extend([host, "/", MASK]);
@@ -42,22 +46,26 @@ fn hide(line: &str) -> String {
 }
 
 /// The length of the URL at the start of `text`, without the punctuation that follows it or the quote that closes a string.
-fn url_length(text: &str) -> usize {
+///
+/// A path may contain quotes, which only JSON always escapes. In text, a quote ends a URL only between the strings of a list.
+fn url_length(text: &str, is_json: bool, is_quoted: bool) -> usize {
     let mut length = 0;
     let mut is_escaped = false;
-    let mut bytes = text.bytes().peekable();
-    while let Some(byte) = bytes.next_if(u8::is_ascii_graphic) {
-        if byte == b'"' && !is_escaped && !bytes.peek().is_some_and(u8::is_ascii_alphanumeric) {
+    for c in text.chars().take_while(|c| c.is_ascii_graphic() || *c == GAP) {
+        if c == '"' && !is_escaped && (is_json || is_quoted && text.split_at(length).1.starts_with(r#"",""#)) {
             break;
         }
-        is_escaped = byte == b'\\' && !is_escaped;
-        length += 1;
+        is_escaped = c == '\\' && !is_escaped;
+        length += c.len_utf8();
     }
-    text.split_at(length).0.trim_end_matches([':', ';', ',', '.', ')']).len()
+    let is_closing = |c: char| ":;,.)".contains(c) || !is_json && "\"]}".contains(c);
+    text.split_at(length).0.trim_end_matches(is_closing).len()
 }
 
 #[cfg(test)]
 mod tests {
+    use hqueue_protocol::text::shortened;
+
     use super::*;
 
     #[test]
@@ -70,6 +78,23 @@ mod tests {
             ("http://a/r?to=http://b/k3y\x1b[0m", "http://a/***\x1b[0m"),
         ] {
             assert_eq!(hide(line), shown);
+        }
+    }
+
+    #[test]
+    fn no_cut_or_quote_reveals_a_path() {
+        for path in ["Z".repeat(60), r#"Z"-Z","Z\"Z\\"Z'Z`Z/Z"#.repeat(3)] {
+            let error = format!("it failed: http://a.test/{path} answered 500; last error: https://b.test:8443/{path}: refused");
+            for max_bytes in 0..=error.len() {
+                let once = shortened(&error, max_bytes);
+                for cut in [&*once, &shortened(&format!("dead-lettered: {once}"), max_bytes * 2 / 3)] {
+                    let text = hide(&format!("WARN failed: {cut} error={cut:?} queue=q"));
+                    assert!(!text.contains('Z') && text.ends_with(" queue=q"), "{text}");
+                    let json = hide(&serde_json::json!({"error": cut, "queue": "q"}).to_string());
+                    assert!(!json.contains('Z'), "{json}");
+                    assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["queue"], "q");
+                }
+            }
         }
     }
 

@@ -10,7 +10,7 @@ pub const MAX_ERROR_BYTES: usize = 2000;
 pub const EXCERPT_SEPARATOR: &str = "; response body: ";
 
 /// Stands for the middle of a shortened text.
-const GAP: char = '…';
+pub const GAP: char = '…';
 const MASK: &str = "***";
 /// The prefix of a signing secret and of a token, each with the least number of characters that follow it.
 const SECRETS: [(&str, usize); 2] = [("whsec_", 1), ("hq_", 43)];
@@ -89,8 +89,25 @@ fn ends(text: &str, max_bytes: usize) -> Cow<'_, str> {
     }
     let Some(room) = max_bytes.checked_sub(GAP.len_utf8()) else { return Cow::Borrowed("") };
     let head = (0..=room / 2).rev().find_map(|end| text.get(..end)).unwrap_or_default();
-    let tail = (text.len() - room / 2..text.len()).find_map(|start| text.get(start..)).unwrap_or_default();
-    Cow::Owned(format!("{head}{GAP}{tail}"))
+    let last = |bytes: usize| (text.len() - bytes..text.len()).find_map(|start| text.get(start..)).unwrap_or_default();
+    let tail = last(room / 2);
+    let Some(scheme) = lost_scheme(text, head.len(), text.len() - tail.len()) else {
+        return Cow::Owned(format!("{head}{GAP}{tail}"));
+    };
+    let left = (room / 2).checked_sub(scheme.len() + GAP.len_utf8());
+    Cow::Owned(left.map_or_else(|| format!("{head}{GAP}"), |left| format!("{head}{GAP}{scheme}{GAP}{}", last(left))))
+}
+
+/// The scheme of the HTTP URL in which the tail starts, unless the head has it. A broker's log hides a URL's path, which may hold a
+/// token, so the rest of a URL must remain recognizable.
+fn lost_scheme(text: &str, head_end: usize, tail_start: usize) -> Option<&'static str> {
+    let (before, tail) = text.split_at(tail_start);
+    let word_start = before.trim_end_matches(|c: char| !c.is_ascii_whitespace()).len();
+    let word = text.get(word_start..tail_start + tail.find(|c: char| c.is_ascii_whitespace()).unwrap_or(tail.len()))?;
+    let word = word.to_ascii_lowercase();
+    ["https://", "http://"].into_iter().find(|scheme| {
+        word.match_indices(scheme).any(|(at, _)| word_start + at < tail_start && word_start + at + scheme.len() > head_end)
+    })
 }
 
 fn mask_after(text: &str, prefix: &str, least: usize) -> String {
@@ -145,6 +162,15 @@ mod tests {
             let shown = sanitized(&format!("invalid {}: expected a name", filler.repeat(100_000)), 101);
             assert!(shown.len() <= 101 && shown.starts_with("invalid ") && shown.ends_with(": expected a name"), "{shown}");
         }
+    }
+
+    #[test]
+    fn the_rest_of_a_url_keeps_its_scheme() {
+        let url = format!("https://a.test/{}/k3y: no", "x".repeat(100));
+        assert_eq!(shortened(&url, 43), "https://a.test/xxxxx…xxxxxxxxxxxx/k3y: no");
+        let error = format!("the last error of this message: {url}");
+        assert_eq!(shortened(&error, 43), "the last error of th…https://…x/k3y: no");
+        assert!((0..error.len()).all(|max_bytes| shortened(&error, max_bytes).len() <= max_bytes));
     }
 
     #[test]
