@@ -1,6 +1,7 @@
 //! One HTTP/1.1 connection, reopened when needed.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -13,6 +14,9 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
+
+use super::idle_tunnels::{IdleTunnel, IdleTunnels};
+use super::proxy::ProxyClient;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Beyond these limits, a response body is not read to its end, and the connection is closed.
@@ -49,6 +53,7 @@ pub struct HttpClient {
     dialer: Dialer,
     timeout: Duration,
     idle: Option<Connection>,
+    idle_tunnels: Option<Arc<IdleTunnels>>,
     progress: WriteProgress,
     keeps_every_body: bool,
 }
@@ -58,13 +63,19 @@ struct Connection {
     sender: SendRequest<Full<Bytes>>,
     lease: Lease,
     has_answered: bool,
-    _driver: AbortOnDropHandle<hyper::Result<()>>,
+    idle_tunnel: Option<IdleTunnel>,
+    driver: AbortOnDropHandle<hyper::Result<()>>,
 }
 
 impl HttpClient {
     /// `timeout` applies to each request.
     pub fn new(dialer: Dialer, timeout: Duration) -> Self {
-        Self { dialer, timeout, idle: None, progress: WriteProgress::default(), keeps_every_body: false }
+        Self { dialer, timeout, idle: None, idle_tunnels: None, progress: WriteProgress::default(), keeps_every_body: false }
+    }
+
+    /// Gives up the idle connection whenever the dialer's proxy is full.
+    pub fn yielding_to(self, proxy: Option<&ProxyClient>) -> Self {
+        Self { idle_tunnels: proxy.map(ProxyClient::idle_tunnels), ..self }
     }
 
     /// Makes later responses include the body of a success too.
@@ -78,7 +89,8 @@ impl HttpClient {
 
     /// Opens the connection for the next request.
     pub async fn connect(&mut self) -> Result<(), PostError> {
-        self.idle = Some(self.take_connection().await?);
+        let connection = self.take_connection().await?;
+        self.keep(connection);
         Ok(())
     }
 
@@ -122,7 +134,7 @@ impl HttpClient {
                 connection.sender.ready().await.is_ok()
             };
             if timeout(BODY_TIMEOUT, drain).await == Ok(true) {
-                self.idle = Some(Connection { has_answered: true, ..connection });
+                self.keep(Connection { has_answered: true, ..connection });
             }
             let retry_after =
                 head.headers.get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
@@ -134,8 +146,15 @@ impl HttpClient {
         }
     }
 
+    fn keep(&mut self, connection: Connection) {
+        let idle_tunnel = self.idle_tunnels.as_ref().map(|all| all.add(connection.driver.abort_handle()));
+        self.idle = Some(Connection { idle_tunnel, ..connection });
+    }
+
     async fn take_connection(&mut self) -> Result<Connection, PostError> {
-        if let Some(connection) = self.idle.take().filter(|idle| !idle.sender.is_closed() && !idle.lease.is_expired()) {
+        if let Some(mut connection) = self.idle.take().filter(|idle| !idle.sender.is_closed() && !idle.lease.is_expired())
+            && connection.idle_tunnel.take().is_none_or(IdleTunnel::claim)
+        {
             return Ok(connection);
         }
         let (mut stream, lease) = Box::pin(self.dialer.connect_stream(CONNECT_TIMEOUT)).await.map_err(PostError::Connect)?;
@@ -148,7 +167,8 @@ impl HttpClient {
             .max_headers(MAX_HEADERS)
             .handshake(TokioIo::new(stream));
         let (sender, driver) = handshake.await.map_err(PostError::Http)?;
-        Ok(Connection { sender, lease, has_answered: false, _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
+        let driver = AbortOnDropHandle::new(tokio::spawn(driver));
+        Ok(Connection { sender, lease, has_answered: false, idle_tunnel: None, driver })
     }
 }
 

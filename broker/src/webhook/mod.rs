@@ -4,6 +4,7 @@ mod client;
 mod excerpt;
 mod headers;
 mod id;
+mod idle_tunnels;
 mod proxy;
 mod request;
 mod signature;

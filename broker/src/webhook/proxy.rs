@@ -8,6 +8,8 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,13 +23,19 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::idle_tunnels::IdleTunnels;
 use crate::options::WebhookProxy;
 
 /// A proxy is nearby. This leaves time to send a lost packet again, and is less than a webhook's connection may take.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Most destinations accept a connection sooner, and a proxy with a free connection answers much sooner. Together with
+/// `PROXY_TIMEOUT`, this leaves a webhook time for its TLS handshake.
+const SLOW: Duration = Duration::from_millis(500);
+/// Proxies at their limit leave new connections in the backlog, or close them.
+const LIMIT_ADVICE: &str = "it may be at its connection limit";
 /// Endpoints with waiting messages try again at least every 30 s, so an older failure holds nothing up.
 const FAILURE_SHOWN: Duration = Duration::from_secs(120);
 /// Smokescreen denies a destination with 407 and this header.
@@ -41,6 +49,7 @@ pub struct ProxyClient {
     proxy: WebhookProxy,
     dialer: Dialer,
     failure: Mutex<Option<(Instant, String)>>,
+    idle: Arc<IdleTunnels>,
 }
 
 /// The task that runs the connection of a response.
@@ -49,7 +58,12 @@ type Driver = AbortOnDropHandle<hyper::Result<()>>;
 impl ProxyClient {
     /// The operator has chosen the proxy, so no allow-list applies to its own address.
     pub fn new(proxy: WebhookProxy) -> Self {
-        Self { dialer: Dialer::new(proxy.address.clone(), DialOptions::default()), proxy, failure: Mutex::default() }
+        let dialer = Dialer::new(proxy.address.clone(), DialOptions::default());
+        Self { proxy, dialer, failure: Mutex::default(), idle: Arc::default() }
+    }
+
+    pub(super) fn idle_tunnels(&self) -> Arc<IdleTunnels> {
+        Arc::clone(&self.idle)
     }
 
     /// Describes the proxy's failure, if that has recently kept a webhook from being sent.
@@ -80,6 +94,20 @@ impl ProxyClient {
         let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
         let driver = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));
         Ok((sender.send_request(request).await.map_err(io::Error::other)?, driver))
+    }
+
+    /// Sends `OPTIONS *`, which has no destination, so a working proxy answers at once, if only with an error. A slow one gets the
+    /// idle tunnels back. The outer error is for a proxy that is unreachable or silent, and the inner one for an invalid response.
+    async fn probe(&self) -> Result<io::Result<()>, TunnelDown> {
+        let exchange = async { Ok::<_, TunnelDown>(self.send(self.connect().await?, Method::OPTIONS, "*").await.map(drop)) };
+        let mut exchange = pin!(timeout(PROXY_TIMEOUT, exchange));
+        let ended = if let Ok(ended) = timeout(SLOW, &mut exchange).await {
+            ended
+        } else {
+            self.idle.release();
+            exchange.await
+        };
+        ended.map_err(|_| self.fail(format!("does not respond within {PROXY_TIMEOUT:?}; {LIMIT_ADVICE}")))?
     }
 
     async fn tunnel(&self, address: SocketAddr) -> io::Result<TcpStream> {
@@ -126,32 +154,41 @@ impl ProxyClient {
 }
 
 impl Tunnel for ProxyClient {
+    /// The probe queues behind a slow `CONNECT`, so its answer shows that the proxy has accepted that too. A probe after the timeout
+    /// would not, because it may get a connection that has only just become free.
     fn open(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<TcpStream>> {
-        Box::pin(self.tunnel(address))
+        Box::pin(async move {
+            let probe = async {
+                sleep(SLOW).await;
+                self.probe().await
+            };
+            tokio::select! {
+                biased;
+                opened = self.tunnel(address) => opened,
+                Err(down) = probe => Err(down.into()),
+            }
+        })
     }
 
-    /// `OPTIONS *` has no destination, so a working proxy answers at once, if only with an error.
     fn check(&self) -> BoxFuture<'_, Result<(), TunnelDown>> {
         Box::pin(async move {
-            match timeout(PROXY_TIMEOUT, self.send(self.connect().await?, Method::OPTIONS, "*")).await {
-                Ok(Ok(_)) => Ok(()),
-                Ok(Err(error)) => Err(self.fail(format!("gives no valid HTTP response: {error}"))),
-                Err(_) => Err(self.fail(format!("does not respond within {PROXY_TIMEOUT:?}"))),
-            }
+            self.probe().await?.map_err(|error| {
+                self.idle.release();
+                self.fail(format!("gives no valid HTTP response: {error}; {LIMIT_ADVICE}"))
+            })
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use hqueue_protocol::dial::AllowList;
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
     use tokio::net::TcpListener;
     use tokio::task::JoinSet;
 
     use super::*;
+    use crate::webhook::{HttpClient, Post};
 
     /// What a scripted proxy does after it has read a request. It connects nowhere.
     #[derive(Clone, Copy, Debug)]
@@ -185,7 +222,7 @@ mod tests {
         options.tunnel = Some(Arc::clone(&client) as _);
         options.allow = Some(Arc::new(allow));
         let dialer = Dialer::new("127.0.0.2:80", options);
-        let patience = Duration::from_millis(if matches!(to_connect, Reply::Hang) { 50 } else { 60_000 });
+        let patience = if matches!(to_connect, Reply::Hang) { SLOW * 2 } else { Duration::from_secs(60) };
         let error = dialer.connect_stream(patience).await.unwrap_err().to_string();
         assert_eq!(client.outage().is_some(), dialer.is_cut_off(), "{error}");
         (error, dialer.is_cut_off())
@@ -212,6 +249,45 @@ mod tests {
             assert!(error.contains(words) && !error.contains("127.0.0."), "{error}");
             assert_eq!(is_cut_off, is_of_proxy, "{error}");
         }
+    }
+
+    /// A proxy that serves one connection at a time, and leaves the others in its backlog. It answers for the destination too.
+    async fn proxy_with_one_connection() -> (Arc<ProxyClient>, Dialer, AbortOnDropHandle<()>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy = Arc::new(ProxyClient::new(WebhookProxy::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap()));
+        let server = tokio::spawn(async move {
+            while let Ok((mut socket, _)) = listener.accept().await {
+                let (reader, mut writer) = socket.split();
+                let mut lines = BufReader::new(reader).lines();
+                while let Ok(Some(line)) = lines.next_line().await {
+                    if line.is_empty() {
+                        drop(writer.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await);
+                    }
+                }
+            }
+        });
+        let mut options = DialOptions::default();
+        options.tunnel = Some(Arc::clone(&proxy) as _);
+        (proxy, Dialer::new("127.0.0.2:80", options), AbortOnDropHandle::new(server))
+    }
+
+    #[tokio::test]
+    async fn a_full_proxy_gets_the_idle_tunnels_back() {
+        let (proxy, dialer, _server) = proxy_with_one_connection().await;
+        let mut clients = [(); 3].map(|()| HttpClient::new(dialer.clone(), Duration::from_secs(60)).yielding_to(Some(&proxy)));
+        for index in [0, 0, 1, 2, 0] {
+            assert_eq!(clients[index].post(Post::default(), || None).await.unwrap().status, StatusCode::OK);
+        }
+        assert_eq!(proxy.outage(), None);
+    }
+
+    #[tokio::test]
+    async fn a_wait_in_the_backlog_is_found_to_be_the_proxys_fault_before_the_timeout() {
+        let (proxy, dialer, _server) = proxy_with_one_connection().await;
+        let _busy = dialer.connect_stream(Duration::from_secs(60)).await.unwrap();
+        let waited = timeout(Duration::from_secs(60), dialer.connect_stream(Duration::from_secs(3600))).await.unwrap();
+        assert!(waited.is_err() && dialer.is_cut_off());
+        assert!(proxy.outage().unwrap().contains("connection limit"));
     }
 
     #[tokio::test]

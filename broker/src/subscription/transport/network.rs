@@ -48,7 +48,8 @@ impl Transports for Network {
             Reach::Stream => stream(Opener::Dialer(dialer(spec.address.clone()))),
             Reach::Attached => stream(Opener::Attached(self.attached.get(spec.registration, queue, subscriber))),
             Reach::Webhook(target) => {
-                Arc::new(Webhook::new(target, self.webhook_dialer(target, options), options, queue, subscriber))
+                let webhook = Webhook::new(target, self.webhook_dialer(target, options), options, queue, subscriber);
+                Arc::new(webhook.behind(self.proxy.clone()))
             }
         }
     }

@@ -16,7 +16,7 @@ use super::contract::{CONNECTION_BYTES, Connector, EndpointKind, Outgoing, PingE
 use crate::subscription::outcome::{AcceptedRequest, BrokenRequest, Outcome, RetryAfter, UnclearFailure};
 use crate::subscription::report::listed_topic;
 use crate::time::Moment;
-use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, body_start, excerpt};
+use crate::webhook::{Encoder, HttpClient, Post, PostError, ProxyClient, Response, WebhookTarget, body_start, excerpt};
 
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// `Retry-After: 0`, or a date in the past, must not cause a flood of requests.
@@ -30,6 +30,7 @@ pub struct Webhook {
     address: String,
     encoder: Encoder,
     dialer: Dialer,
+    proxy: Option<Arc<ProxyClient>>,
     timeout: Duration,
     /// For a deferred message without `Retry-After`.
     default_deferral: Duration,
@@ -54,11 +55,17 @@ impl Webhook {
             address: target.url.to_string(),
             encoder: Encoder::new(target, options.signature_prefix(), queue, subscriber),
             dialer,
+            proxy: None,
             timeout: options.call_timeout,
             default_deferral: options.retry_min,
             retry_max: options.retry_max,
             is_raw: options.webhook_format.unwrap_or_default() == WebhookFormat::Raw,
         }
+    }
+
+    /// Names the proxy that the dialer uses, which may need the idle connections back.
+    pub fn behind(self, proxy: Option<Arc<ProxyClient>>) -> Self {
+        Self { proxy, ..self }
     }
 
     /// The request that starts at `at`. `None` at the end, or once the sender has freed the batch.
@@ -168,7 +175,8 @@ fn note_acceptance(call: &Outgoing<'_>, id: MessageId, status: u16) {
 
 impl Connector for Webhook {
     fn transport(self: Arc<Self>) -> Box<dyn Transport> {
-        Box::new(WebhookConnection { client: HttpClient::new(self.dialer.clone(), self.timeout), webhook: self })
+        let client = HttpClient::new(self.dialer.clone(), self.timeout).yielding_to(self.proxy.as_deref());
+        Box::new(WebhookConnection { client, webhook: self })
     }
 
     fn connection_bytes(&self) -> usize {
