@@ -376,7 +376,7 @@ impl Delivery {
             Need::GivenUp => self.phase.reads() && self.room().wanted_to_give_up() > 0,
             Need::Recovery => self.hold.has_step(),
             Need::Scan => match self.usable_record() {
-                Some(record) => record::queries(record, &self.lanes, self.allowance, !self.room().is_cramped()).next().is_some(),
+                Some(record) => record::has_queries(record, &self.lanes, self.allowance, !self.room().is_cramped()),
                 None => matches!(self.phase, Phase::Opening { .. }),
             },
             Need::Lookup => self.usable_record().is_some() && self.lanes.index().needing_lookups().len() > 0,

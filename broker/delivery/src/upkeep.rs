@@ -67,7 +67,7 @@ pub fn queries(phase: Phase, room: Room<'_>, rows: Rows<'_>) -> Vec<Query> {
             queries.dedup_by(|a, b| a.keys == b.keys);
             queries
         }
-        Rows::Needed => record::queries(record, room.lanes, room.allowance, has_room).collect(),
+        Rows::Needed => record::queries(record, room.lanes, room.allowance, has_room),
         Rows::Key(page) => page.queries(record, room.lanes),
         Rows::Of { ids, message } => record::queries_for(record, room.lanes, ids, room.lanes.rules().lane_of(message)),
         Rows::Due(count) if has_room => record::queries_for_first(record, room.lanes, Classes::SET_BACK, count),

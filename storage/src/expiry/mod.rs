@@ -216,17 +216,19 @@ impl SharedExpiryClock {
 
     /// The time by which messages expire. Milliseconds since 1970 UTC.
     pub fn now_ms(&self, clock: &dyn Clock) -> i64 {
-        self.read(clock).earliest_ms
+        self.read_part(clock, false, |now| now.earliest_ms)
     }
 
     /// Reads the guarded clock, and logs a jump.
     pub fn read(&self, clock: &dyn Clock) -> GuardedTime {
-        self.read_part(clock, |now| now)
+        self.read_part(clock, false, |now| now)
     }
 
-    /// A reading is large. With this inlined, only the part that `take` uses is copied.
+    /// A reading is large. With this inlined, only the part that `take` uses is copied, and directly to the caller.
     #[inline]
-    fn read_part<T>(&self, clock: &dyn Clock, take: impl FnOnce(GuardedTime) -> T) -> T {
+    fn read_part<T>(&self, clock: &dyn Clock, holds_expiry: bool, take: impl FnOnce(GuardedTime) -> T) -> T {
+        // Declared first, so that it logs after the lock is released.
+        let mut log = LogOnDrop(None);
         let mut state = self.state.lock();
         let State { elapsed, expiry, periods } = &mut *state;
         let wall_ms = clock.now_ms();
@@ -238,25 +240,32 @@ impl SharedExpiryClock {
         }
         let elapsed_ms = elapsed.at(monotonic_ms);
         let (earliest_ms, report) = expiry.now(wall_ms, elapsed_ms);
+        log.0 = report;
         let latest_ms = wall_ms.max(expiry.expected_ms(elapsed_ms));
         if periods.observe(latest_ms, elapsed_ms) {
             self.jumped.notify_one();
         }
         periods.observe_doubt(latest_ms.saturating_sub(earliest_ms));
-        let part = take(GuardedTime {
+        take(GuardedTime {
             earliest_ms,
             latest_ms,
             uptime_ms: monotonic_ms.saturating_sub(self.started_monotonic_ms),
             period: periods.start_ms,
             corrections: periods.corrections,
             offsets: periods.offsets,
-            holds_expiry: false,
-        });
-        drop(state);
-        if let Some(report) = report {
+            holds_expiry,
+        })
+    }
+}
+
+struct LogOnDrop(Option<ClockReport>);
+
+impl Drop for LogOnDrop {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(report) = self.0 {
             log_report(report);
         }
-        part
     }
 }
 
@@ -290,14 +299,12 @@ impl GuardedClock {
     }
 
     pub fn read(&self) -> GuardedTime {
-        let mut now = self.guard.read(&*self.clock);
-        now.holds_expiry = self.holds_expiry.load(Relaxed);
-        now
+        self.guard.read_part(&*self.clock, self.holds_expiry.load(Relaxed), |now| now)
     }
 
     /// Reads only [`GuardedTime::latest_ms`].
     pub(crate) fn latest_ms(&self) -> i64 {
-        self.guard.read_part(&*self.clock, |now| now.latest_ms)
+        self.guard.read_part(&*self.clock, false, |now| now.latest_ms)
     }
 
     /// Keeps every stored message from expiring until the store is closed. Call it before a queue is opened.

@@ -37,6 +37,8 @@ const LOSSES_2: u64 = 64;
 const HAS_OWN_BACKOFF: u64 = 128;
 /// Leaves room for eight more flags, and for any time in milliseconds.
 const WAIT_END_SHIFT: u32 = 16;
+/// Most lanes fit in this. A buffer that starts empty is reallocated four times on the way there.
+const USUAL_LANE_BYTES: usize = 128;
 
 #[derive(Default)]
 struct Writer(Vec<u8>);
@@ -56,7 +58,7 @@ pub fn decode_piece(value: &[u8]) -> Option<Vec<Run>> {
 /// `runs` are the lane's messages that the record covers, and that are not in pieces.
 pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeline: Timeline) -> Bytes {
     let time = |instant: Option<Instant>| instant.map_or(0, |instant| timeline.time_of(instant).saturating_add(1));
-    let mut writer = Writer::default();
+    let mut writer = Writer(Vec::with_capacity(USUAL_LANE_BYTES));
     writer.numbers([stored.class.number().into(), stored.order, stored.place, stored.count, epoch]);
     writer.numbers([lane.generation.into(), lane.round.map_or(0, |round| round.class().number()).into(), time(lane.sent)]);
     let key = lane.key().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Decides which rows to read, and brings them into memory.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -176,12 +176,77 @@ impl Query {
 }
 
 /// The scans that are needed now. Without `has_room`, those are only the ones that let lanes in memory make progress.
-pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_room: bool) -> impl Iterator<Item = Query> + 'a {
+pub fn queries(record: &Record, lanes: &Lanes, allowance: usize, has_room: bool) -> Vec<Query> {
+    let mut queries = Vec::new();
+    let _ = visit_queries(record, lanes, allowance, has_room, &mut |query| {
+        queries.push(query);
+        ControlFlow::Continue(())
+    });
+    queries
+}
+
+/// Whether there are any [`queries`].
+pub fn has_queries(record: &Record, lanes: &Lanes, allowance: usize, has_room: bool) -> bool {
+    visit_queries(record, lanes, allowance, has_room, &mut |_| ControlFlow::Break(())).is_break()
+}
+
+/// This runs after every change and usually finds nothing. Building a chain of iterators would cost more than the search.
+fn visit_queries(
+    record: &Record,
+    lanes: &Lanes,
+    allowance: usize,
+    has_room: bool,
+    visit: &mut dyn FnMut(Query) -> ControlFlow<()>,
+) -> ControlFlow<()> {
     let Record { token, absent, .. } = record;
     let index = lanes.index();
     let sizes = Sizes::of(allowance);
-    let lookups = index.needing_lookups().take(MAX_LOOKUPS).map(|id| Query::lookup(*token, id));
-    let pieces = index.needing_pieces().take(sizes.page).filter_map(move |id| Query::pieces(*token, id, lanes, allowance));
+    let page = |index, from, purpose| Query::scan(*token, index, from, sizes.page, purpose);
+    for id in index.needing_lookups().take(MAX_LOOKUPS) {
+        visit(Query::lookup(*token, id))?;
+    }
+    for id in index.needing_pieces().take(sizes.page) {
+        if let Some(query) = Query::pieces(*token, id, lanes, allowance) {
+            visit(query)?;
+        }
+    }
+    if let Some(from) = absent.oldest.filter(|_| has_room && needs_oldest(record, lanes, allowance)) {
+        visit(page(Index::Age, from, Purpose::Next(Index::Age)))?;
+    }
+    // See `leftovers.rs`.
+    let is_failing = record.drop_at.is_some();
+    if is_failing && let Some(from) = absent.oldest_ready().filter(|from| needs_oldest_ready(record, lanes, *from, allowance)) {
+        visit(page(Index::Age, from, Purpose::OldestReady))?;
+    }
+    if has_room {
+        if let Some(groups) = index.groups() {
+            parked_queries(*token, None, groups, sizes).try_for_each(&mut *visit)?;
+        }
+        for (&class, part) in &absent.parts {
+            if is_running_low(class, part, lanes, sizes) && !(is_failing && class.is_clean()) {
+                visit(page(Index::Class(class), part.cursor, Purpose::Next(Index::Class(class))))?;
+            } else if let Some(from) = part.sweep {
+                visit(page(Index::Class(class), from, Purpose::Sweep(class, from)))?;
+            }
+        }
+        if index.topics().is_partly_stored() {
+            let is_useful = |query: &Query| !(is_failing && matches!(query.purpose, Purpose::Pool(_, class) if class.is_clean()));
+            pool_queries(*token, lanes, allowance).into_iter().filter(is_useful).try_for_each(&mut *visit)?;
+        }
+        if let Some(from) = record.leftovers.rows.oldest.filter(|_| !is_failing) {
+            visit(page(Index::Age, from, Purpose::Leftovers))?;
+        }
+    }
+    if let Some(from) = record.keys.cursor() {
+        visit(Query::scan(*token, Index::Key, (0, from), KEY_PAGE, Purpose::Keys))?;
+    }
+    ControlFlow::Continue(())
+}
+
+/// Whether to load the oldest absent lanes, whatever their classes.
+fn needs_oldest(record: &Record, lanes: &Lanes, allowance: usize) -> bool {
+    let absent = &record.absent;
+    let index = lanes.index();
     let has_given_up = lanes.rules().given_up_below.checked_sub(1).is_some_and(|last| record.may_reach(last));
     // Evicted lanes that wait for their letters must not come back before there is use for them.
     let needs_letters = has_given_up && index.count(Class::DEAD) == 0 && absent.count(Class::FORMER) == 0;
@@ -189,32 +254,7 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     let may_fit = index.tally().bytes < allowance / 4
         && absent.lanes > absent.count(Class::PARKED)
         && !record.has_overflowed(lanes, allowance);
-    // See `leftovers.rs`.
-    let is_failing = record.drop_at.is_some();
-    let needs_oldest = !record.knows_oldest(lanes) || needs_letters || may_fit;
-    let ready = absent.oldest_ready().filter(|from| is_failing && needs_oldest_ready(record, lanes, *from, allowance));
-    let ready = ready.map(|from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::OldestReady));
-    let leftovers = record.leftovers.rows.oldest.filter(|_| has_room && !is_failing);
-    let leftovers = leftovers.map(|from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Leftovers));
-    let oldest = if needs_oldest && has_room { absent.oldest } else { None };
-    let oldest = oldest.into_iter().map(move |from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Next(Index::Age)));
-    let classes = absent.parts.iter().filter_map(move |(class, part)| {
-        let index = Index::Class(*class);
-        if !has_room {
-            None
-        } else if is_running_low(*class, part, lanes, sizes) && !(is_failing && class.is_clean()) {
-            Some(Query::scan(*token, index, part.cursor, sizes.page, Purpose::Next(index)))
-        } else {
-            part.sweep.map(|from| Query::scan(*token, index, from, sizes.page, Purpose::Sweep(*class, from)))
-        }
-    });
-    let keys = record.keys.cursor().into_iter().map(|from| Query::scan(*token, Index::Key, (0, from), KEY_PAGE, Purpose::Keys));
-    let parked =
-        index.groups().filter(|_| has_room).into_iter().flat_map(move |groups| parked_queries(*token, None, groups, sizes));
-    let mut pools =
-        if has_room && index.topics().is_partly_stored() { pool_queries(*token, lanes, allowance) } else { Vec::new() };
-    pools.retain(|query| !(is_failing && matches!(query.purpose, Purpose::Pool(_, class) if class.is_clean())));
-    lookups.chain(pieces).chain(oldest).chain(ready).chain(parked).chain(classes).chain(pools).chain(leftovers).chain(keys)
+    !record.knows_oldest(lanes) || needs_letters || may_fit
 }
 
 /// The topics' pools whose first lanes stay in memory. Together they keep as many as the common pool, so this also returns the

@@ -38,7 +38,7 @@ pub use key_page::KeyPage;
 pub use keys::{Token, head_key, rows_of, token_of};
 #[cfg(any(test, feature = "checks"))]
 pub use loading::check_stock;
-pub use loading::{Loader, Query, count_due, page_size, queries, queries_for, queries_for_first, take_stock};
+pub use loading::{Loader, Query, count_due, has_queries, page_size, queries, queries_for, queries_for_first, take_stock};
 pub use parked::has_parked_obstacles;
 pub use recorder::Recorder;
 pub use sieve::{Listing, Sieve};

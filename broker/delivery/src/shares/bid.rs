@@ -45,6 +45,16 @@ pub struct LastBid {
     untracked: Vec<Share>,
 }
 
+impl LastBid {
+    /// There are usually none, and appending an empty slice still calls `memmove` and `memcpy`.
+    #[inline]
+    fn add_untracked(&self, shares: &mut SmallVec<[Share; 8]>) {
+        if !self.untracked.is_empty() {
+            shares.extend_from_slice(&self.untracked);
+        }
+    }
+}
+
 impl<'a> Bid<'a> {
     pub(crate) const fn new(
         ordinary: Supply<'a>,
@@ -67,7 +77,7 @@ impl<'a> Bid<'a> {
         if let Some(topics) = self.changed.topics().filter(|_| is_continued) {
             shares.push(ordinary(None));
             shares.extend(topics.iter().copied().map(Some).map(ordinary));
-            shares.extend_from_slice(&self.last.untracked);
+            self.last.add_untracked(&mut shares);
         } else {
             shares.extend(self.ordinary.pools().map(ordinary));
             shares.extend(posted_offers.iter().map(|offer| offer.share));
@@ -81,7 +91,7 @@ impl<'a> Bid<'a> {
         if let Some(redriven) = self.redriven {
             self.last.untracked.extend(redriven.pools().map(|task| Share { task, is_redrive: true }));
         }
-        shares.extend_from_slice(&self.last.untracked);
+        self.last.add_untracked(&mut shares);
         shares.sort_unstable();
         shares.dedup();
         shares

@@ -120,7 +120,8 @@ impl Batch {
 
     /// Takes its policy from the tasks of the worker that gets it, or has named it.
     pub fn look_up_task(&mut self, tasks: &TaskList) {
-        self.task = self.first_topic_id().and_then(|topic| tasks.get(&topic).copied());
+        let topic = self.tasks.first().or_else(|| self.first_topic_id());
+        self.task = topic.and_then(|topic| tasks.get(&topic).copied());
     }
 
     /// Prepares for counting its jobs by task, while it still has the bodies.

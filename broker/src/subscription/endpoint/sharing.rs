@@ -47,7 +47,12 @@ impl SharedQueue {
     /// `changed` is the worker whose slots may have changed.
     pub fn assign(&mut self, shares: &CallShares, changed: &Endpoint) -> Vec<Arc<Endpoint>> {
         let now = Instant::now();
-        self.ready.prepend(changed.scheduler().take_surplus(now));
+        {
+            let mut scheduler = changed.scheduler();
+            if !scheduler.ready.is_empty() {
+                self.ready.prepend(scheduler.take_surplus(now));
+            }
+        }
         self.crew.refresh(changed, now);
         let sources = self.ready.count();
         let mut assigned = Vec::new();

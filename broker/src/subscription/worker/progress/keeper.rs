@@ -51,10 +51,10 @@ pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: 
     }
     match next_step(worker, state, now) {
         Step::End => {}
+        Step::Sleep(_) if state.progress.is_running => {}
         _ if worker.context.scope.stop.is_cancelled() => {}
         _ if !std::mem::replace(&mut state.progress.is_running, true) => worker.context.scope.spawn(run(Arc::clone(worker))),
-        Step::Sleep(_) => {}
-        Step::Work { .. } => {
+        _ => {
             state.progress.is_sleeping = false;
             worker.progress_locks.has_upkeep.notify_one();
         }
