@@ -135,6 +135,13 @@ impl Dispatcher {
         let retry_now = endpoint.retry_now.notified();
         let paused_until = endpoint.scheduler().paused_until(Instant::now());
         if let Some(until) = paused_until {
+            if !endpoint.has_asked_for_pause() {
+                let seconds = until.saturating_duration_since(Instant::now()).as_secs() + 1;
+                reporter.note_error(&format!(
+                    "requests hit the timeout in the webhook's queue, so it gets {seconds}s to catch up; `resume {} {}` ends the wait",
+                    reporter.queue, reporter.name
+                ));
+            }
             if endpoint.closed.run_until_cancelled(timeout_at(until, retry_now)).await.is_some() {
                 group.review(endpoint);
             }

@@ -64,6 +64,11 @@ impl WebhookPolicy {
         Self { tuning: Tuning::new(options), overtaking, depth: QueueDepth::new(options.call_timeout), format }
     }
 
+    /// The limit under `auto` while no request is late.
+    fn usual_calls(&self) -> u32 {
+        self.tuning.limit().min(self.depth.trial_limit())
+    }
+
     /// The most calls that the webhook can answer in time, plus those that hang and so are not in its queue.
     fn most_calls(&self) -> u32 {
         let silence = self.overtaking.silent_since().map_or(Duration::ZERO, |since| since.elapsed());
@@ -73,7 +78,8 @@ impl WebhookPolicy {
     /// The handler has answered a request after this `time`. One that was overtaken was slow for a reason of its own.
     fn measure_queue(&mut self, end: CallEnd<'_>, time: Duration) {
         if !self.is_hanging(end.call) {
-            self.depth.on_answer(end.call.others.saturating_sub(self.overtaking.hanging()), time, end.now);
+            let ahead = end.call.others.saturating_sub(self.overtaking.hanging());
+            self.depth.on_answer(ahead, end.in_flight <= 1, time, end.now);
         }
     }
 
@@ -128,12 +134,12 @@ impl FlowPolicy for WebhookPolicy {
     }
 
     fn calls(&self, in_flight: u32) -> u32 {
-        self.fixed_limit().unwrap_or_else(|| self.overtaking.calls(self.tuning.limit(), in_flight).min(self.most_calls()))
+        self.fixed_limit().unwrap_or_else(|| self.overtaking.calls(self.usual_calls(), in_flight).min(self.most_calls()))
     }
 
     fn capacity(&self, load: Load) -> Capacity {
         let mut capacity = self.tuning.capacity(load);
-        let limit = self.fixed_limit().unwrap_or_else(|| self.tuning.limit().min(self.depth.limit(Duration::ZERO)));
+        let limit = self.fixed_limit().unwrap_or_else(|| self.usual_calls().min(self.depth.limit(Duration::ZERO)));
         capacity.prefers_newest = self.overtaking.is_extra(limit, load.calls - 1);
         match self.format {
             Format::Raw(_) => {

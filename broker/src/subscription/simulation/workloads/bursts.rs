@@ -1,6 +1,6 @@
 //! Bursts of events to healthy webhooks that are drawn at random. Each queues the requests that it has no worker for.
 //!
-//! Until a webhook has answered, a queue looks like customers that hang, so a first wave of requests may time out. No later one may.
+//! Until a queue has been seen to move, it looks like customers that hang, so a first wave of requests may time out. No later one may.
 
 use fastrand::Rng;
 
@@ -10,6 +10,8 @@ use super::*;
 const QUICK_SEEDS: u64 = 40;
 /// An event that is not typical is this many times as quick as the others.
 const QUICKNESS: u32 = 50;
+/// A live message in a script, which gets its time when it is put.
+const LIVE: Message = Message::Live { put_ms: 0 };
 
 /// What the webhook has answered before the first burst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,8 +85,7 @@ impl Scenario {
         let mut has_ended = deliver(self.bursts[0]).await;
         sleep(Duration::from_millis(self.gap_ms)).await;
         has_ended &= deliver(self.bursts[1]).await;
-        // A webhook whose speed is known needs no first wave.
-        let wave_ends_ms = if self.history == History::TypicalEvent { 0 } else { began_ms + timeout_ms };
+        let wave_ends_ms = began_ms + timeout_ms;
         let figures = receiver.figures.lock();
         let repeats = figures.timed_out_sent_ms.iter().filter(|sent_ms| **sent_ms >= wave_ends_ms).count();
         (repeats > 0 || !has_ended).then(|| format!("HQUEUE_SEED={}: {repeats} repeats, ended: {has_ended}, {self:?}", self.seed))
@@ -146,4 +147,59 @@ fn customers_that_hang_do_not_stop_a_slow_webhook() {
     });
     assert_eq!(figures.accepted, 2);
     at_most(figures.delay_ms(99), 20_000);
+}
+
+/// The longest delay of the live messages, if each step of the `script` puts its messages after a wait in milliseconds.
+fn longest_delay_ms(workload: Workload, script: &[(u64, Message, u64)]) -> u64 {
+    on_own_clock(async {
+        let workload = Workload { jitter_percent: 0, partitions: 8, backlog: 1, ..workload };
+        let (simulation, receiver) = start(workload, &DeliveryBudget::new(RAW.memory)).await;
+        let mut keys = 1..;
+        let mut expected = workload.backlog;
+        for &(wait_ms, message, count) in script {
+            sleep(Duration::from_millis(wait_ms)).await;
+            let message = if message == LIVE { Message::Live { put_ms: receiver.now_ms() } } else { message };
+            expected += if message == Message::Hanging { 0 } else { count };
+            put(&simulation, (0..count).zip(&mut keys).map(|(_, key)| (key, message)).collect());
+        }
+        sleep(Duration::from_secs(400)).await;
+        let figures = receiver.figures.lock();
+        assert_eq!(figures.accepted, expected);
+        figures.delay_ms(99)
+    })
+}
+
+#[test]
+fn slow_events_before_customers_hang_cause_no_pause() {
+    let workload = Workload { call_ms: 50, odd_ms: 18_000, ..RAW };
+    for (wait_ms, hanging) in [(2000, 5), (2000, 12), (2000, 30), (20_000, 3), (20_000, 12)] {
+        let script = [
+            (2000, Message::Slow, 1),
+            (500, Message::Slow, 1),
+            (wait_ms, Message::Hanging, hanging),
+            (85_000 - wait_ms, LIVE, 1),
+        ];
+        at_most(longest_delay_ms(workload, &script), 1000);
+    }
+}
+
+#[test]
+fn many_customers_that_hang_barely_delay_a_slow_webhook() {
+    for hanging in [20, 50] {
+        let mut script = vec![(6000, Message::Hanging, hanging)];
+        script.extend([(14_000, LIVE, 1); 12]);
+        // The delay includes the handler's 5 s.
+        at_most(longest_delay_ms(Workload { call_ms: 5000, ..RAW }, &script), 12_500);
+    }
+}
+
+/// The limits are about 3% above the times without any limit on the queue.
+#[test]
+fn a_large_slow_webhook_soon_uses_its_workers() {
+    for jitter_percent in [0, 20] {
+        for (call_ms, limit_ms) in [(5000, 36_000), (8000, 57_000), (10_000, 71_000)] {
+            let workload = Workload { threads: 200, call_ms, jitter_percent, backlog: 600, ..RAW };
+            at_most(run(workload).total_ms, limit_ms);
+        }
+    }
 }
