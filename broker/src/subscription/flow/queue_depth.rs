@@ -20,7 +20,8 @@ use tokio::time::Instant;
 /// adds up over a long queue.
 const UNSEEN_RATE_SHARE: f64 = 0.6;
 /// A higher limit on calls may meet a queue that has not been seen yet. Its requests may then take this share of the timeout.
-const TRIAL_TIMEOUT_SHARE: f64 = 0.75;
+/// With more, a few requests time out (`many_more_receivers`), and with less, a large server needs longer to get its calls.
+const TRIAL_TIMEOUT_SHARE: f64 = 0.74;
 /// A queue that moves gives an answer within this share of the timeout: a third for the handler, and some variation.
 const ANSWER_GAP_SHARE: f64 = 0.4;
 /// An answer can suggest twice the real rate if the requests ahead were about to end. One that suggests this much disproves the queue.
