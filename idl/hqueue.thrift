@@ -700,7 +700,7 @@ service HQueueService {
    * may be in flight. For SDKs: a generated client expects its replies in order.
    */
   i32 reorderReplies() throws (1: HQueueError error),
-  /** Divides this connection into channels, each of which can attach a consumer (docs/protocol.md). Returns how many may be open. */
+  /** Divides this connection into channels, each of which can attach a consumer (sdk/protocol.md). Returns how many may be open. */
   i32 openChannels() throws (1: HQueueError error),
   /**
    * Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a

@@ -42,7 +42,7 @@ type batch struct {
 	isInFlight  bool
 	maybeStored bool
 	// isProbing means that it was refused for its size after a try that may be stored, so that only its first message is sent.
-	// A broker refuses that if it has stored the whole batch under this number. See "A batch that is too large" in docs/protocol.md.
+	// A broker refuses that if it has stored the whole batch under this number. See "A batch that is too large" in sdk/protocol.md.
 	isProbing bool
 	// probeMaybeStored keeps the number from going to the next message, which a broker would take for a repeat of the first.
 	probeMaybeStored bool

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// logDropsEvery is from docs/protocol.md.
+// logDropsEvery is from sdk/protocol.md.
 const logDropsEvery = 10 * time.Second
 
 // drops logs a producer's failed messages: the first at once, and later ones together.

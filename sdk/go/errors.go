@@ -118,7 +118,7 @@ func asError(err error) *Error {
 	return &Error{cause: err}
 }
 
-// brokerError applies the table of errors in docs/protocol.md.
+// brokerError applies the table of errors in sdk/protocol.md.
 func brokerError(refusal *wire.BrokerError) *Error {
 	e := &Error{Code: Code(refusal.Code), Reason: Reason(refusal.Reason), cause: refusal}
 	if e.Code < CodeInvalid || e.Code > CodeForbidden {

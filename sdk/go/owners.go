@@ -11,7 +11,7 @@ import (
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
-// The times are from docs/protocol.md.
+// The times are from sdk/protocol.md.
 const (
 	attachWithin = 5 * time.Second
 	// maxPauseWithJob keeps the attempts well within the 3 s for which an owner waits to hear of running and finished jobs.

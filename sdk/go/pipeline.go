@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// maxPipelined and probeAfter are from docs/protocol.md.
+	// maxPipelined and probeAfter are from sdk/protocol.md.
 	maxPipelined = 64
 	probeAfter   = 500 * time.Millisecond
 	// maxReordered is a broker's limit after reorderReplies. One with a lower limit reads the further calls later.

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// trustLayoutFor is how long docs/protocol.md lets a producer use a partition count.
+	// trustLayoutFor is how long sdk/protocol.md lets a producer use a partition count.
 	trustLayoutFor = time.Second
 	// readLayoutWithin bounds how long messages wait for a new count. It is long enough to leave a frozen broker.
 	readLayoutWithin = 3 * time.Second

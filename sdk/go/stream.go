@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// silentIntervals is from docs/protocol.md.
+	// silentIntervals is from sdk/protocol.md.
 	silentIntervals = 5
 	// Brokers ask for a heartbeat every second. These bounds keep a nonsensical interval from spinning or disabling the timers.
 	minHeartbeat = 10 * time.Millisecond

@@ -22,7 +22,7 @@ use crate::wire::{self, MessageType};
 
 const MAX_HANDSHAKE_REPLY: usize = 1 << 20;
 
-/// A stream, as described in `docs/protocol.md`.
+/// A stream, as described in `sdk/protocol.md`.
 #[derive(Debug)]
 pub struct FrameStream {
     reader: FrameReader,

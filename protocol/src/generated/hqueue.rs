@@ -13641,7 +13641,7 @@ pub trait THQueueServiceSyncClient {
   /// Lets the broker answer this connection's puts and commits in any order, so that one queue cannot delay another. Returns how many calls
   /// may be in flight. For SDKs: a generated client expects its replies in order.
   fn reorder_replies(&mut self) -> thrift::Result<i32>;
-  /// Divides this connection into channels, each of which can attach a consumer (docs/protocol.md). Returns how many may be open.
+  /// Divides this connection into channels, each of which can attach a consumer (sdk/protocol.md). Returns how many may be open.
   fn open_channels(&mut self) -> thrift::Result<i32>;
   /// Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
   /// time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
@@ -14767,7 +14767,7 @@ pub trait HQueueServiceSyncHandler {
   /// Lets the broker answer this connection's puts and commits in any order, so that one queue cannot delay another. Returns how many calls
   /// may be in flight. For SDKs: a generated client expects its replies in order.
   fn handle_reorder_replies(&self) -> thrift::Result<i32>;
-  /// Divides this connection into channels, each of which can attach a consumer (docs/protocol.md). Returns how many may be open.
+  /// Divides this connection into channels, each of which can attach a consumer (sdk/protocol.md). Returns how many may be open.
   fn handle_open_channels(&self) -> thrift::Result<i32>;
   /// Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
   /// time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.

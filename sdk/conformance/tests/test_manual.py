@@ -1,4 +1,4 @@
-"""The frame that docs/protocol.md shows in bytes does what the page says."""
+"""The frame that sdk/protocol.md shows in bytes does what the page says."""
 
 import re
 import socket
@@ -7,7 +7,7 @@ from support import HERE, Broker
 
 
 def test_the_frame_in_the_manual_puts_its_message(broker: Broker) -> None:
-    page = (HERE / "../../docs/protocol.md").read_text()
+    page = (HERE / "../protocol.md").read_text()
     frame = bytes.fromhex("".join(re.findall(r"^(?:[0-9a-f]{2} )+ ", page, re.MULTILINE)))
     assert int.from_bytes(frame[:4], "big") == len(frame) - 4
     broker.create_queue("orders", 32)

@@ -1,4 +1,4 @@
-//! Follows each push of one stream from its arrival to its result. docs/protocol.md has the rules.
+//! Follows each push of one stream from its arrival to its result. sdk/protocol.md has the rules.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Many streams on one connection, as described under "Sharing a connection" in `docs/protocol.md`.
+//! Many streams on one connection, as described under "Sharing a connection" in `sdk/protocol.md`.
 //!
 //! One task owns the socket. It passes each frame to its channel, and writes the frames of all channels together. A channel with a large
 //! frame waits until that is written, so a backlog cannot crowd out the others.

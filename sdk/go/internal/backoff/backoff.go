@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The range that docs/protocol.md gives.
+// The range that sdk/protocol.md gives.
 const (
 	shortest = 100 * time.Millisecond
 	longest  = time.Second

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// First is how long a connection that owes replies may be silent, by docs/protocol.md.
+// First is how long a connection that owes replies may be silent, by sdk/protocol.md.
 const First = 3 * time.Second
 
 // A Patience belongs to the tries of one operation. It doubles whenever it runs out, so that a slow broker can still answer.

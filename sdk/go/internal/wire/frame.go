@@ -7,7 +7,7 @@ import (
 	"io"
 )
 
-// The limits of docs/protocol.md.
+// The limits of sdk/protocol.md.
 const (
 	MaxRequestBytes = 16 << 20
 	maxReplyBytes   = 32 << 20

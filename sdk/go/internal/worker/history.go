@@ -8,7 +8,7 @@ import (
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
-// These limits are from "Reporting finished jobs" in docs/protocol.md.
+// These limits are from "Reporting finished jobs" in sdk/protocol.md.
 const (
 	recentFor        = 15 * time.Second
 	maxHistoryIDs    = 100_000

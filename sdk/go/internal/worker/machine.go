@@ -1,4 +1,4 @@
-// Package worker holds the rules that docs/protocol.md gives a worker, as a state machine without I/O, clocks or goroutines.
+// Package worker holds the rules that sdk/protocol.md gives a worker, as a state machine without I/O, clocks or goroutines.
 //
 // The caller serializes the events, which are the methods of [Machine] that take the time. After each, it carries out [Machine.Actions].
 package worker

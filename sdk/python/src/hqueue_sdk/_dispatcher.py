@@ -1,4 +1,4 @@
-"""Follows each push of a subscriber from its arrival to its result. It runs on the I/O thread, and docs/protocol.md has the rules."""
+"""Follows each push of a subscriber from its arrival to its result. It runs on the I/O thread, and sdk/protocol.md has the rules."""
 
 import functools
 import time

@@ -1,4 +1,4 @@
-"""The recent results of a worker, which a broker may lose in a crash. docs/protocol.md has the rules.
+"""The recent results of a worker, which a broker may lose in a crash. sdk/protocol.md has the rules.
 
 A result starts in the `Recent` list of its stream, and normally expires there. If the stream is lost, the result moves to `Unconfirmed`, which
 every broker is told. The next push of its partition shows which broker needed it, so it moves to that stream's list in case of a second crash.

@@ -1,4 +1,4 @@
-"""The text that identifies a job within its queue, as docs/protocol.md specifies it."""
+"""The text that identifies a job within its queue, as sdk/protocol.md specifies it."""
 
 import re
 

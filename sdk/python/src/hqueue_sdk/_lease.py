@@ -1,4 +1,4 @@
-"""Keeps a worker that was frozen from starting messages that it may have lost. docs/protocol.md has the rule."""
+"""Keeps a worker that was frozen from starting messages that it may have lost. sdk/protocol.md has the rule."""
 
 import math
 import time

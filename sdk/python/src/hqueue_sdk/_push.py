@@ -1,4 +1,4 @@
-"""Runs a listener over one push, and keeps the order when pushes are abandoned. docs/protocol.md has the rules."""
+"""Runs a listener over one push, and keeps the order when pushes are abandoned. sdk/protocol.md has the rules."""
 
 import asyncio
 import contextlib

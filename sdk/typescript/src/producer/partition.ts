@@ -29,7 +29,7 @@ export interface Batch<T> {
   timeouts: number;
   /**
    * Set if it was refused for its size after an attempt that may be stored, so that only its first message is sent. A broker refuses that
-   * if it has stored the whole batch under this number. See "A batch that is too large" in docs/protocol.md.
+   * if it has stored the whole batch under this number. See "A batch that is too large" in sdk/protocol.md.
    */
   probe?: { maybeStored: boolean };
 }

@@ -6,7 +6,7 @@ import { Writer } from "../wire/writer";
 import { shortened } from "./failure";
 import { attemptAt, BUSY, type Push, type Result } from "./push";
 
-// These limits are from "Reporting finished jobs" in docs/protocol.md.
+// These limits are from "Reporting finished jobs" in sdk/protocol.md.
 const MAX_IDS = 100_000;
 const FAILURE_WEIGHT = 25;
 const MAX_REASON_BYTES = 256;

@@ -8,7 +8,7 @@ import type { Run } from "./run";
 export const MAX_CONCURRENCY = 10_000;
 /** A broker keeps a silent worker's jobs for at least 5 heartbeat intervals. The other two allow for delays on the way. */
 const LEASE_INTERVALS = 3;
-/** This is from "Reporting finished jobs" in docs/protocol.md. */
+/** This is from "Reporting finished jobs" in sdk/protocol.md. */
 export const RECENT_MS = 15_000;
 
 export class Lane {

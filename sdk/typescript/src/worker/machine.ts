@@ -1,4 +1,4 @@
-// The rules of a worker (docs/protocol.md) as a state machine without I/O, timers or a clock.
+// The rules of a worker (sdk/protocol.md) as a state machine without I/O, timers or a clock.
 //
 // Each public method is an event. Frames collect in the lanes, from which the caller takes them, and actions go to `Handlers`.
 //

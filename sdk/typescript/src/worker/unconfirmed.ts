@@ -6,7 +6,7 @@
 import { History, jobIdsOf, type Outcome } from "./history";
 import { type Lane, RECENT_MS } from "./lane";
 
-/** This is from "Reporting finished jobs" in docs/protocol.md. */
+/** This is from "Reporting finished jobs" in sdk/protocol.md. */
 const KEEP_MS = 600_000;
 
 export class Unconfirmed {

@@ -7,7 +7,7 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * The text that identifies a job within its queue, as docs/protocol.md specifies it. A message's accessor is not named like a bean getter, so
+ * The text that identifies a job within its queue, as sdk/protocol.md specifies it. A message's accessor is not named like a bean getter, so
  * that a JSON library does not add it to a message.
  */
 final class JobIds {
