@@ -3,6 +3,7 @@
 import os
 import re
 import runpy
+import shlex
 import signal
 import subprocess
 import sys
@@ -13,6 +14,7 @@ from helpers import TIMEOUT, rows, wait, wait_until_consumed
 
 import hqueue_sdk
 from hqueue_sdk.tasks import Tasks
+from hqueue_sdk.testing import Broker
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -27,7 +29,7 @@ def run(code, broker, queue, tmp_path, logs=""):
     """An example that runs until a signal gets one when it has consumed its queue."""
     file = tmp_path / "example.py"
     file.write_text(code.replace("hqueue://127.0.0.1:9190", broker.url))
-    command = [sys.executable, *(["-m", "pytest", "-q"] if "def test_" in code else []), file]
+    command = [sys.executable, file]
     environment = os.environ | {"HQUEUE_CONNECT": broker.url}
     with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
@@ -71,22 +73,58 @@ def test_the_optional_argument_fits_old_and_new_code(tmp_path: Path) -> None:
     assert module["sent"] == [None, "bob"]
 
 
-MANUAL = examples("docs/python.md")
+FIRST_JOB, *MANUAL = examples("docs/python.md")
+
+
+def blocks_under(heading: str, language: str) -> list[str]:
+    rest = (ROOT / "docs/python.md").read_text().split(f"\n## {heading}\n")[1]
+    section = rest.split("\n## ")[0]
+    return re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
+
+
+def test_the_tests_of_the_first_job(tmp_path: Path) -> None:
+    (tmp_path / "greetings.py").write_text(FIRST_JOB)
+    [tests] = blocks_under("Test", "python")
+    (tmp_path / "test_greetings.py").write_text(tests)
+    command = [sys.executable, "-m", "pytest", "-q"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "2 passed" in done.stdout
+
+
+@pytest.mark.parametrize("heading", ["A first job", "A worker in production"])
+def test_a_worker_runs_the_first_job(hqueue_broker: Broker, tmp_path: Path, heading: str) -> None:
+    (tmp_path / "greetings.py").write_text(FIRST_JOB)
+    enqueue = blocks_under("A first job", "sh")[0]
+    subprocess.run([sys.executable, *shlex.split(enqueue)[1:]], cwd=tmp_path, timeout=TIMEOUT, check=True)
+    health_file = tmp_path / "health"
+    work = blocks_under(heading, "sh")[-1].replace("/tmp/worker", str(health_file))
+    with subprocess.Popen([sys.executable, *shlex.split(work)[1:]], cwd=tmp_path, stdout=subprocess.PIPE, text=True) as worker:
+        try:
+            wait_until_consumed(hqueue_broker, "greetings")
+            if "--health-file" in work:
+                wait(health_file.exists)
+            worker.terminate()
+            output, _ = worker.communicate(timeout=TIMEOUT)
+        finally:
+            worker.kill()
+    assert worker.returncode == 0
+    assert "Hello, ann" in output
+
+
 # `print` writes each argument and its newline separately. Where two threads can print, an example therefore passes one string, and its
 # pattern is not anchored.
 PRINTS = [
-    r"2 \d+:\d+ False",
-    "^True\nTrue True$",
-    r"^queued\nTrue\nHello, ann@example.com: attempt 1\nsend-mail took",
+    r"^queued\nTrue\nmail to ann@example.com: attempt 1$",
     "^100\nFalse True$",
-    r"\d+:\d+",
+    "^encoded 1\nencoded 2$",
+    r"^2 \d+:\d+ False\n\d+:\d+$",
+    "^True\nTrue True$",
     "paid k b'17' 1",
     "^17$",
-    "encoded 17",
     r"ACTIVE \d",
     r"(?s)\d+:\d+ b'17'.*^b'17'",
     "(?s)Receipt.*b'order 18'",
-    "1 passed",
 ]
 
 

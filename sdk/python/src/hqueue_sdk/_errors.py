@@ -50,7 +50,7 @@ class Error(Exception):
 
 
 class BrokerError(Error):
-    """A broker refused the call."""
+    """A broker refused the call. Its attribute `code` is an `ErrorCode`."""
 
     def __init__(self, message: str, code: int = ErrorCode.FAILED, reason: int | None = None) -> None:
         super().__init__(message)
@@ -77,7 +77,10 @@ class NetworkError(Error):
 
 
 class UnsupportedError(Error):
-    """The broker is older than this SDK requires."""
+    """The broker is too old for this call, so upgrade it.
+
+    Batching, subscribing, filters, names, explaining a handle, a job's status and `cancel_job` each need a broker that has that feature.
+    """
 
 
 class DamagedError(Error):
@@ -85,7 +88,7 @@ class DamagedError(Error):
 
 
 class ClosedError(Error):
-    """The client or producer was closed."""
+    """The client, producer or pull iterator was closed."""
 
 
 class TimedOutError(Error, TimeoutError):

@@ -60,7 +60,10 @@ class Receipt(NamedTuple):
 
     @property
     def job_id(self) -> str | None:
-        """The id for `Tasks.status` and `Queue.job_status`, or None for a job in a transaction. It is not an item of the tuple."""
+        """The id for `Tasks.status` and `Queue.job_status`, or None for a job in a transaction.
+
+        You can store it, log it or put it in a URL. It is not an item of the tuple, so `_asdict()` and `json.dumps` leave it out.
+        """
         if self.handle or self.id is None:
             return self.handle
         return _job_id.of_stored(self.partition, *self.id)
@@ -99,7 +102,10 @@ class _HasId(Protocol):
 
 
 class Message:
-    """A stored message. Construct one yourself to test a listener."""
+    """A stored message. Construct one yourself to test a listener.
+
+    The value and the values of headers are `bytes`, so use `text` or `json`. The topic and the key are `str`.
+    """
 
     value: bytes = b""
     partition: int = 0
@@ -119,6 +125,7 @@ class Message:
 
     @property
     def id(self) -> MessageId:
+        """The position of the message in its partition."""
         return MessageId(self._id.timestamp, self._id.sequence)
 
     @property

@@ -1,6 +1,11 @@
 """The API of `hqueue_sdk` for asyncio. Messages, errors and outcomes are those of `hqueue_sdk`.
 
 What `connect`, `producer`, `subscribe`, `subscribe_batch` and `pull` return can be awaited, or used in `async with`.
+
+Listeners run as tasks on your event loop, and the SDK cancels one whose job the broker abandons.
+
+A `send` or `flush` belongs to the task that calls it, even inside `asyncio.wait_for` or `gather`. If your own subtasks send through a
+shared producer, flush in each of them or await their deliveries.
 """
 
 import asyncio
@@ -66,11 +71,11 @@ class _Iterating(_Closing, Reader):
 
 
 class Scanner(BaseScanner, _Iterating):
-    """An asynchronous iterator over stored messages, from `Queue.scan`."""
+    """An asynchronous iterator over stored messages, from `Queue.scan`. Use it from one task at a time."""
 
 
 class Puller(BasePuller, _Iterating):
-    """An asynchronous iterator over a subscriber's messages, from `Queue.pull`."""
+    """An asynchronous iterator over a subscriber's messages, from `Queue.pull`. Use it from one task at a time."""
 
     async def commit(self) -> bool:
         """Durably marks every message returned so far as consumed.
@@ -183,7 +188,7 @@ class Queue(BaseQueue):
     ) -> Receipt:
         """Stores one message durably. Messages with the same `key` go to the same partition.
 
-        A repeat with the same `idempotency_key` stores nothing, so such a put is retried. `delay` and `every` are in seconds.
+        A repeat with the same `idempotency_key` stores nothing, so such a put is retried. `delay` and `every` are seconds or timedeltas.
 
         At most one delayed put per `key` and `name` is pending. A second one replaces it, unless `if_pending` is "keep". With `every`, or
         with `cron` in the IANA `time_zone` (UTC by default), a named put repeats until it is cancelled. A name excludes `partition` and
@@ -206,7 +211,7 @@ class Queue(BaseQueue):
     async def job_status(self, job_id: str | None, subscriber: str | None = None) -> JobStatus:
         """Asks what has become of a message for a subscriber, by the `job_id` of its receipt. The `produce` grant is enough.
 
-        Without a subscriber, it reports the one with which the message has got least far. It raises the errors of `Tasks.status`.
+        Without a subscriber, it reports the one that has made the least progress with the message. It raises the errors of `Tasks.status`.
         """
         return await wait_on(_job_status.fetch(self._brokers, _job_status.encode(self.name, job_id, subscriber)))
 
@@ -214,6 +219,8 @@ class Queue(BaseQueue):
         """Asks what has happened to a message, for each subscriber by name. It needs the `monitor` grant.
 
         Instead of a partition and an id, it takes the receipt of any put, or the handle of a delayed one.
+
+        The result's own `state` is only about storage. To learn whether the message was consumed, read `outcome`, or call `job_status`.
         """
         return await wait_on(_explain.explain(self._brokers, self.name, partition, id))
 
@@ -240,10 +247,15 @@ class Queue(BaseQueue):
     ) -> Opening[Subscriber]:
         """Starts calling `listener` with each message. If the subscriber `name` is new, it is created at `start` with `options`.
 
-        An existing subscriber keeps its options. The broker still validates `options`, and those that differ are logged as a warning.
+        `options` is a dict such as `{"ordering": "key", "max-attempts": 5}`, whose values are strings, integers or timedeltas. An existing
+        subscriber keeps its options. The broker still validates `options`, and those that differ are logged as a warning.
 
-        Returning consumes the message. Raising retries it, except for `Busy` and `Reject`. Up to `concurrency` calls, at most 10,000, run at a
-        time, for messages that need no order among them. Closing waits up to `drain_timeout` seconds for the calls in flight.
+        Returning consumes the message. `Busy` delivers it again without counting an attempt, and `Reject` makes it a dead letter. Any other
+        exception retries it after a backoff, until it is out of attempts. Up to `concurrency` calls, at most 10,000, run at a time, for
+        messages that need no order among them.
+
+        Closing starts no further message, and waits up to `drain_timeout` seconds for the calls in flight. If the broker is down, it tries
+        to report the last results until 5 seconds after the last call ended.
 
         Without `topics`, `partitions` or `concurrency`, the operator's settings apply, or else all topics, all partitions and 16.
 
@@ -270,6 +282,7 @@ class Queue(BaseQueue):
         """Like `subscribe`, but `listener` gets a list of messages of one partition.
 
         Returning consumes them all. Raising `FailedAt` consumes those before its index, and any other exception consumes none.
+        A bare `Reject` of several messages counts as an ordinary failure, so wrap it in `FailedAt` to name the message.
         """
         subscriber = Subscriber(self, name, listener, topics, partitions, start, concurrency, drain_timeout, options, topic_prefixes, match)
         subscriber._is_batch = True
@@ -287,6 +300,8 @@ class Queue(BaseQueue):
         skip_damaged: bool = False,
     ) -> Scanner:
         """Iterates over the stored messages from `start` to just before `stop`, partition by partition.
+
+        A position is a `MessageId`, a `datetime` with a time zone, or text such as `earliest`, `-10m` or `2026-03-29T02:30:00Z`.
 
         `partitions` selects some, and as a mapping gives each its own start. If messages were damaged on the broker's disk, the iteration
         ends with a `DamagedError`, unless `skip_damaged` is set.
@@ -309,7 +324,10 @@ class Queue(BaseQueue):
         """Iterates over the messages after the checkpoints of the subscriber `name`, which is created at `start` if it is new.
 
         Only `commit` moves the checkpoints. With `idle_timeout`, the iteration ends once no message has come for that many seconds.
-        Without `partitions`, it also reads those that are added to the queue later.
+        Otherwise it waits for ever. Without `partitions`, it also reads those that are added to the queue later.
+
+        Fetches and commits are retried for the client's `timeout`, and an offline partition does not hold up the others. Messages that are
+        damaged on the broker's disk are skipped, and counted in the iterator's `damaged`.
         """
         puller = Puller(
             self, name, topics=topics, topic_prefixes=topic_prefixes, match=match, partitions=partitions, start=start, idle_timeout=idle_timeout
@@ -325,18 +343,24 @@ class Client(BaseClient, _Closing):
     """The connections to a cluster, from `connect`. It can be used from any event loop, and survives `fork`."""
 
     def queue(self, name: str) -> Queue:
-        """Makes no call, so a missing queue is reported by its first use."""
+        """Returns the queue with this name. It makes no call, so a missing queue is reported by its first use."""
         return Queue(self, name)
 
     async def ensure_queue(self, name: str, *, partitions: int, ttl: float | timedelta) -> Queue:
-        """Creates the queue if it is missing, to keep messages for `ttl` seconds. An existing queue is left as it is."""
+        """Creates the queue if it is missing, to keep messages for `ttl` seconds. An existing queue is left as it is.
+
+        It needs the `admin` grant only if it has to create the queue.
+        """
         await wait_on(self._ensure_queue(name, partitions, ttl))
         return Queue(self, name)
 
     async def run(self) -> None:
         """Waits until all subscribers have stopped. `stop` drains them together, and so do SIGINT and SIGTERM on the main thread.
 
-        If a subscriber dies, this drains the others and raises its `Error`.
+        It also calls the signal handler that the application had installed. A second signal has its usual effect, unless it comes within a
+        second of the first.
+
+        If a subscriber dies of an internal error, this drains the others and raises its `Error`.
         """
         with stopping(self.stop):
             await wait_on(self._run())
@@ -359,10 +383,16 @@ def connect(
     """Connects to the first broker of `url`, `[hqueue://]HOST:PORT[,HOST:PORT]`, that answers.
 
     Omitted arguments come from HQUEUE_CONNECT, HQUEUE_TLS, HQUEUE_TLS_CA, HQUEUE_TLS_CERT, HQUEUE_TLS_KEY, and HQUEUE_TOKEN_FILE or
-    HQUEUE_TOKEN. `timeout` limits the seconds that a call waits for its reply, and for which it is retried if that is safe.
+    HQUEUE_TOKEN. The arguments for TLS and the token correspond to the flags of the command line, and `tls` can also be an `ssl.SSLContext`.
 
-    `max_concurrency` limits the listener tasks of all subscribers together. `on_error` is called on a thread of the SDK with the
-    connection failures and refusals of subscribers, and with the errors of dropped messages.
+    `timeout` limits the seconds that a call waits for its reply, and for which it is retried if that is safe. `connect_timeout` limits the
+    seconds for opening a connection.
+
+    `max_concurrency` limits the listener tasks of all subscribers together. Set it if you have hundreds of subscribers, and make it
+    larger than the number of listeners that may block at once. A task's own `slots` are in addition to it.
+
+    `on_error` is called on a thread of the SDK with the connection failures and refusals of subscribers, and with the errors of dropped
+    messages.
     """
     client = Client(
         url,

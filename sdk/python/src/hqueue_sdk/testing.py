@@ -1,4 +1,11 @@
-"""A real broker for tests. With pytest, ask for the fixture `hqueue_broker`."""
+"""A real broker for tests. With pytest, ask for the fixture `hqueue_broker`, which is an empty `Broker` that runs for one test.
+
+During that test, `Tasks` objects and Django backends use this broker, and `HQUEUE_CONNECT` names it. The fixture leaves alone whatever
+already names another `Broker`, and a `Tasks` object whose `client` is a mock or is given during the test.
+
+Many tests need no broker. `hqueue_sdk.tasks.Tasks.recording` collects enqueues. To call a listener directly, construct a
+`hqueue_sdk.Message(topic, value)`. To replace a queue, use `unittest.mock.create_autospec(hqueue_sdk.Queue, instance=True)`.
+"""
 
 import os
 import re
@@ -69,6 +76,7 @@ class Broker:
 
     @property
     def url(self) -> str:
+        """The URL to pass to `hqueue_sdk.connect`."""
         return f"hqueue://{self.address}"
 
     def start(self) -> None:
@@ -100,6 +108,7 @@ class Broker:
         return done.stdout
 
     def create_queue(self, name: str, partitions: int = 1) -> None:
+        """Creates a queue with a TTL of one day."""
         self.run("create", name, "--partitions", str(partitions), "--ttl", "1d")
 
     def kill(self) -> None:

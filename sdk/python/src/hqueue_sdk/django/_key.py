@@ -12,6 +12,7 @@ def key(value: str | None, /) -> Iterator[None]:
     """Gives a key to the jobs that this thread or async task enqueues inside the block. With None or "", they have no key.
 
     Jobs with the same key run one at a time and in order, unless the subscriber has a higher `concurrency-per-key`.
+    The key also applies to `aenqueue` and the outbox. A nested block replaces it, so `key(None)` removes it.
     """
     if value is not None and not isinstance(value, str):
         raise TypeError(f"a key must be a str or None, not {type(value).__name__}")

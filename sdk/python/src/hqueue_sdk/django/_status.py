@@ -11,14 +11,19 @@ if TYPE_CHECKING:
 def job_id(result: Any) -> str | None:
     """Returns the job id of a `TaskResult` from `enqueue`, a task's context or a signal.
 
-    It is None for an enqueue through the outbox, and for a result of another backend.
+    It is None for an enqueue through the outbox, whose job has an id only in the worker. It is also None for a result of another backend,
+    such as `DummyBackend`.
     """
     job = getattr(result, "_hqueue_job", None)
     return None if job is None else job.job_id
 
 
 def status(task: Any, job_id: str | None) -> JobStatus:
-    """Like `Tasks.status`. The task selects the backend and the queue. With another backend, as in a unit test, the state is `unknown`."""
+    """Asks what has become of a job, like `hqueue_sdk.tasks.Tasks.status`.
+
+    The task selects the backend and the queue, so pass it with the same `using(...)` as for the enqueue, or pass `result.task`.
+    With another backend, as in a unit test, the state is `unknown`.
+    """
     sender = _sender(task)
     return RECORDED if sender is None else sender.status(job_id)
 

@@ -23,7 +23,10 @@ __all__ = ["HQueueBackend"]
 
 
 class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined]
-    """Stores each task as a job in the queue of its `queue_name`, for `manage.py hqueue_worker` to run."""
+    """Stores each task as a job in the queue of its `queue_name`, for `manage.py hqueue_worker` to run.
+
+    `hqueue_sdk.django` describes its options.
+    """
 
     supports_defer = True
     supports_async_task = True

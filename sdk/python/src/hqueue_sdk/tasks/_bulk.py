@@ -31,11 +31,15 @@ class FailedJob:
 
     @property
     def maybe_stored(self) -> bool:
+        """Whether the job may have been stored despite the error."""
         return isinstance(self.error, Error) and self.error.maybe_stored
 
 
 class EnqueueManyError(Error):
-    """`Tasks.enqueue_many` has stopped early. `__cause__` is the reason, which may be an exception from the iterable."""
+    """`Tasks.enqueue_many` has stopped early. `__cause__` is the reason, which may be an exception from the iterable.
+
+    It is `maybe_stored` if any job is or may be stored.
+    """
 
     taken = 0
     """How many jobs were taken from the iterable. All of them are stored, except those in `failed`."""

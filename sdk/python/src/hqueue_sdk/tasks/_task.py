@@ -28,6 +28,7 @@ class PreparedJob:
 
     @property
     def task(self) -> str:
+        """The name of its task."""
         return self._request.task
 
     @property
@@ -50,7 +51,9 @@ class Enqueuer(Generic[P]):
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Receipt:
         """Stores a job durably, and retries while the broker is unreachable. `Queue.explain` takes the receipt.
 
-        Raises TypeError at once if the arguments do not fit the function, or are not JSON.
+        Raises TypeError at once if the arguments do not fit the function, or have a type that `hqueue_sdk.tasks` does not list.
+        After `retry_for` seconds, it raises an `Error`. If that is `maybe_stored`, the job can still arrive, even after later jobs of
+        its key.
         """
         return self._outlet.target.put(self._with_arguments(args, kwargs))
 
@@ -110,8 +113,21 @@ class Task(Enqueuer[P], Generic[P, R_co]):
 
         A repeat with the same `idempotency_key` within the queue's deduplication window stores nothing, and its receipt says `duplicate`.
 
-        With a PostgreSQL connection, cursor or SQLAlchemy session as `transaction`, the job goes to that database's outbox, and runs only
-        after a commit. Its receipt has no id, and the partition -1. A name, an idempotency key and a transaction exclude each other.
+        A name, an idempotency key and a transaction exclude each other.
+
+        With a `transaction`, the job goes to the outbox of that PostgreSQL database, and runs only after a commit. Its receipt has no `id`
+        or `job_id`, and the partition -1. The driver's errors reach you unchanged.
+
+        - `enqueue` and `enqueue_many` take a DB-API connection or cursor with `%s` parameters, such as those of psycopg, psycopg2 and
+          Django, or SQLAlchemy 2's `Session`, `scoped_session` or `Connection`.
+        - `aenqueue` and `aenqueue_many` take an async connection or cursor of psycopg, a connection of asyncpg, or SQLAlchemy 2's
+          `AsyncSession`, `async_scoped_session` or `AsyncConnection`.
+
+        With SQLAlchemy, pass the session itself, because the driver's connection inside it may not have begun the transaction yet. If the
+        session has several databases, pass its connection to the one with the outbox.
+
+        On asyncpg's pool, or on a connection in auto-commit outside a transaction block, the job is committed at once, and a rollback
+        cannot undo it. Each `Tasks` object then logs one warning that says `not in a transaction`.
         """
         request = Request(
             task=self.name,

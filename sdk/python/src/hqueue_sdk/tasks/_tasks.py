@@ -37,17 +37,21 @@ class _Decorator(Protocol):
 class Tasks:
     """Defines, enqueues and runs the tasks of one queue. It is thread-safe and survives `fork`.
 
-    Without a `client`, it connects on first use, through HQUEUE_CONNECT and the other variables that `connect` reads. A missing queue is
-    created with `partitions` and `ttl`. An enqueue, a cancel or a status call is retried for `retry_for` seconds, at most 60.
-    `dedup_window` is how long a queue that it creates remembers an idempotency key: from 2 minutes, the default, to 24 hours.
+    - `client` is a blocking `hqueue_sdk.Client`, also in asyncio code. Without one, it connects on first use, through HQUEUE_CONNECT and
+      the other variables that `hqueue_sdk.connect` reads.
+    - `partitions` and `ttl` are the settings of the queue, if it has to be created.
+    - `dedup_window` is how long a queue that it creates remembers an idempotency key: from 2 minutes, the default, to 24 hours.
+    - `retry_for` is the seconds for which an enqueue, a cancel or a status call is retried, at most 60. With 0, it is tried once.
+    - `around` is called with each job's message, and returns a context manager in which the task runs. If that swallows an exception, the
+      job has succeeded. The hook runs on the job's thread, and an async task sees the context variables that it has set.
+    - `set_headers` is called with an empty dict, and what it puts there becomes headers of the job. It runs in the caller's context at each
+      `enqueue`, `aenqueue` and `job`, but not for the schedules that a worker declares. Headers from `using` have priority. A repeat with
+      an idempotency key must get the same headers, apart from tracing headers.
+    - With `convert_strings=False`, a string stays a string even if its parameter is annotated as a UUID, a decimal, a date or a time.
+    - With `arguments_by_name`, a task's decorators get the arguments as keywords even if they may depend on positions.
+    - With `context_per_thread`, a job sees the context variables that earlier jobs of its thread have set, such as a pushed Flask context.
 
-    `around` is called with each job's message, and returns a context manager in which the task runs. `set_headers` is called at each
-    enqueue with an empty dict, and what it puts there becomes headers of the job.
-
-    With `convert_strings=False`, a string stays a string even if its parameter is annotated as a UUID, a decimal, a date or a time. With
-    `arguments_by_name`, a task's decorators get the arguments as keywords even if they may depend on positions.
-
-    With `context_per_thread`, a job sees the context variables that earlier jobs of its thread have set, such as a pushed Flask context.
+    The async methods use no thread while they wait. If you cancel one, a call that was already sent may still take effect.
     """
 
     def __init__(
@@ -139,6 +143,9 @@ class Tasks:
         With `slots`, from 1 to 10,000, the task has that many slots in each process, in addition to `concurrency`. Its jobs run only in those,
         and no other job does.
 
+        Async tasks share one event loop that the worker starts, and each takes a slot. One that blocks the loop delays all of them, even
+        those with `slots`.
+
         With `every`, or with `cron` in the IANA `time_zone`, `run` declares a schedule that calls it without arguments. With
         `missed="skip"`, an occurrence is skipped if a later one is waiting.
 
@@ -175,7 +182,10 @@ class Tasks:
         """Stores the results of `task.job(...)` in batches, with bounded memory and in each key's order. Returns their number.
 
         It is not atomic. If a job or the iterable fails, it stops, and `EnqueueManyError` says which jobs are stored.
-        Jobs with a name or a transaction are batched only from a list or a tuple.
+        After a `KeyboardInterrupt`, any job that it has taken may be stored.
+
+        Jobs with a name or a transaction are batched only from a list or a tuple. Up to 1,000 jobs of a transaction are then written with
+        one statement. Any other iterable takes a statement for each job, because it could commit or roll back between two of them.
         """
         return _bulk.enqueue(self._outlet, jobs)
 
@@ -187,6 +197,7 @@ class Tasks:
         """Like `enqueue_many` for a list, and returns the id of each job in the same order. A duplicate has the id of its original.
 
         If any job has a transaction, it raises `ValueError` and stores nothing, because such a job gets its id only after the commit.
+        Other failures raise `EnqueueManyError`, which has no ids.
         """
         return _bulk.enqueue_with_ids(self._outlet, jobs)
 
@@ -198,7 +209,7 @@ class Tasks:
         """Cancels the delayed job or the schedule with this `name` and `key`, and returns whether one was pending.
 
         If a reply was lost, the result is that of the retry, which is False if the first try had cancelled the job.
-        To cancel a job by its id, use `cancel_job`.
+        To cancel a job by its id, use `cancel_job`. If nothing is pending and the name looks like a job id, this logs a warning.
         """
         was_pending = self._outlet.target.cancel(name, key)
         if not was_pending:
@@ -221,9 +232,12 @@ class Tasks:
         """Cancels a scheduled, queued, retrying or running job. A running one is interrupted, but a blocking function may go on.
 
         Returns True if the job is now `skipped` with the reason `cancelled`, also on a repeated call. Returns False if it is unknown or
-        has ended in another way. A scheduled job needs the `produce` grant, and a due one `consume` for the subscriber `tasks`.
+        has ended in another way. A dead letter stays. The call is safe to repeat, so it is retried for `retry_for` seconds.
 
-        An invalid id raises the same errors as in `status`. A broker up to 0.1.5 causes an `UnsupportedError`.
+        A scheduled job needs the `produce` grant, and a due one `consume` for the subscriber `tasks`.
+
+        An invalid id raises the same errors as in `status`. It raises a `BrokerError` if the id belongs to a schedule, if the queue or a
+        grant is missing, or if the job is queued and the queue has had no worker yet. A broker up to 0.1.5 causes an `UnsupportedError`.
         """
         return self._outlet.target.cancel_job(job_id)
 
@@ -290,7 +304,8 @@ class Tasks:
     def recording(self) -> Iterator[Recording]:
         """Records the enqueues and cancels of all threads, for a test without a broker. No task runs.
 
-        A recorded job is `skipped` after `cancel_job`. Every other status is `unknown`.
+        `cancel_job` returns True for a job of this recording, whose status is then `skipped` with the reason `cancelled`. It returns False
+        for any other id. Every other status is `unknown`.
         """
         previous = self._outlet.recorder
         recorder = Recorder()
