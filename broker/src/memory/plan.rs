@@ -137,7 +137,7 @@ mod tests {
 
     /// Set `HQUEUE_WRITE_DOCS` to update the page.
     #[test]
-    fn the_manual_shows_the_table() {
+    fn the_readme_shows_the_table() {
         let plans = [256, 2048].map(|mib| MemoryPlan::new(Some(mib * MIB), None, TAIL));
         let mib = |bytes: usize| (bytes + MIB / 2) / MIB;
         let mut table =
@@ -156,7 +156,7 @@ mod tests {
         let [small, large] = plans.map(|plan| mib(plan.shared()));
         table += &format!("| Shared memory | {small} | {large} | | No budget grows beyond its guarantee | `shared` |");
 
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/memory.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/memory/README.md");
         let page = std::fs::read_to_string(path).unwrap();
         let shown = page.split("\n\n").find(|block| block.starts_with("| Use |")).unwrap();
         if std::env::var_os("HQUEUE_WRITE_DOCS").is_some() {

@@ -1,4 +1,4 @@
-//! The table that divides the memory limit. The budgets, their metrics and `docs/memory.md` are generated from it.
+//! The table that divides the memory limit. The budgets, their metrics and the table in `README.md` are generated from it.
 
 use hqueue_budget::Share::{self, Half, Quarter, ThreeQuarters};
 use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;

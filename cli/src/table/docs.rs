@@ -33,7 +33,7 @@ spaces around it.
 The exit code is 1 if a command fails, a broker rejects it or a line of `hqueue shell` has an error. It is 2 for a usage error, found without contacting a
 broker. Destructive commands ask for confirmation unless you pass `--yes`, which is required without a terminal.
 
-Commands that talk to a broker take the [TLS and token flags](tls.md#clients), and:
+Commands that talk to a broker take the [TLS and token flags](security.md#clients), and:
 
 ";
 
