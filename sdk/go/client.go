@@ -88,7 +88,7 @@ func (q *Queue) Name() string {
 	return q.name
 }
 
-// Queue makes no call, so a missing queue is reported by its first use, with CodeNotFound.
+// Queue returns the queue with this name. It makes no call, so a missing queue is reported by its first use, with CodeNotFound.
 func (c *Client) Queue(name string) *Queue {
 	return &Queue{client: c, name: name}
 }

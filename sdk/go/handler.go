@@ -21,6 +21,10 @@ const (
 //
 // The context has the values of the worker's. It ends when the job is abandoned or a drain times out, but not when a drain starts:
 // see [Stopping].
+//
+// The stored text of an error includes the errors that Unwrap returns, such as the members of [errors.Join].
+// The command "hqueue attempts QUEUE SUBSCRIBER --trace" shows the stack of a panic or a rejection, and that of an error which prints
+// one for %+v.
 type Handler func(ctx context.Context, message *Message) error
 
 // A BusyError makes the broker deliver a message again without counting an attempt.

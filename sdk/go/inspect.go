@@ -105,7 +105,7 @@ type Lag struct {
 	Exact bool
 }
 
-// Lag fails with CodeNotFound if there is no such subscriber.
+// Lag reports how far a subscriber is behind. It fails with CodeNotFound if there is no such subscriber.
 func (q *Queue) Lag(ctx context.Context, subscriber string) (Lag, error) {
 	arguments := wire.Fields{}.String(wire.SubscriberStatusArgsQueueName, q.name).String(wire.SubscriberStatusArgsSubscriber, subscriber)
 	lags, err := request(ctx, q.client.calls, repeatable, "subscriberStatus", arguments, wire.DecodeLags)

@@ -19,6 +19,8 @@ var stampPattern = sync.OnceValue(func() *regexp.Regexp {
 
 // JobID returns the id for [Queue.JobStatus], which can be stored, logged or put in a URL. It is empty for a job that is in a
 // transaction, or recorded without ids.
+//
+// The SDK's log has it as job_id. It is not a field, so json.Marshal of a receipt leaves it out.
 func (r Receipt) JobID() string {
 	if r.Handle != "" || r.ID == (ID{}) {
 		return r.Handle

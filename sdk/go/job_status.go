@@ -10,7 +10,7 @@ import (
 // A JobState is the broker's word for what has become of a job.
 type JobState string
 
-// docs/job-life.md describes each state.
+// docs/job-rules.md describes each state.
 const (
 	JobScheduled JobState = "scheduled"
 	JobQueued    JobState = "queued"
@@ -43,8 +43,8 @@ type JobStatus struct {
 	Subscriber string
 }
 
-// JobStatus reports what has become of a message for a subscriber, by its [Receipt.JobID]. An empty subscriber selects the one with which
-// the message has got least far. The produce grant is enough.
+// JobStatus reports what has become of a message for a subscriber, by its [Receipt.JobID]. An empty subscriber selects the one that has
+// made the least progress with the message. The produce grant is enough.
 //
 // It fails with CodeInvalid if the id is malformed, and with [ErrBrokerTooOld] at a broker up to 0.1.4.
 func (q *Queue) JobStatus(ctx context.Context, jobID, subscriber string) (JobStatus, error) {

@@ -86,36 +86,65 @@ func TestTheManual(t *testing.T) {
 			t.Fatalf("the block\n%s\nfollows the output\n%s", text, printed)
 		}
 	}
-	if unformatted := r.run(r.directory, "gofmt -l . && go build -o program ./service"); unformatted != "" {
+	if unformatted := r.run(r.directory, "gofmt -l . && go build -o programs/ ./worker hqueue.invalid/sdk/go/examples/service"); unformatted != "" {
 		t.Error("not formatted:", unformatted)
 	}
+	checkWorker(t, broker, r)
 	checkService(t, broker, r)
 }
 
-// checkService takes the page's service through a crash of the broker, and sends it SIGTERM while it is billing.
-func checkService(t *testing.T, broker *testbed.Broker, r *reader) {
+// A webProgram is a running example that serves HTTP.
+type webProgram struct {
+	*exec.Cmd
+	address string
+	output  testbed.Output
+}
+
+func (r *reader) start(name string) *webProgram {
 	free := testbed.Must(net.Listen("tcp", "127.0.0.1:0"))
-	address := free.Addr().String()
+	program := &webProgram{Cmd: exec.CommandContext(r.t.Context(), filepath.Join(r.directory, "programs", name)), address: free.Addr().String()}
 	_ = free.Close()
-	var output testbed.Output
-	service := exec.CommandContext(t.Context(), filepath.Join(r.directory, "program"))
-	service.Env = append(r.environment, "ADDRESS="+address)
-	service.Stdout = &output
-	service.Stderr = &output
-	if err := service.Start(); err != nil {
-		t.Fatal(err)
+	program.Env = append(r.environment, "ADDRESS="+program.address)
+	program.Stdout = &program.output
+	program.Stderr = &program.output
+	if err := program.Start(); err != nil {
+		r.t.Fatal(err)
 	}
-	defer func() { t.Log(&output) }()
+	r.t.Cleanup(func() { r.t.Log(&program.output) })
+	return program
+}
+
+// status returns 0 if the request gets no response.
+func (p *webProgram) status(method, path string) int {
 	// The server's shutdown would wait for a spare connection that has carried no request.
 	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	status := func(method, path string) int {
-		response, err := web.Do(testbed.Must(http.NewRequest(method, "http://"+address+path, nil)))
-		if err != nil {
-			return 0
-		}
-		defer response.Body.Close()
-		return response.StatusCode
+	response, err := web.Do(testbed.Must(http.NewRequest(method, "http://"+p.address+path, nil)))
+	if err != nil {
+		return 0
 	}
+	defer response.Body.Close()
+	return response.StatusCode
+}
+
+// checkWorker gives the page's worker a job after a crash of the broker, and stops it with SIGTERM.
+func checkWorker(t *testing.T, broker *testbed.Broker, r *reader) {
+	worker := r.start("worker")
+	testbed.Until(t, "the worker", func() bool { return worker.status("GET", "/health") == http.StatusOK })
+	broker.Kill()
+	testbed.Until(t, "a failing health check", func() bool { return worker.status("GET", "/health") == http.StatusServiceUnavailable })
+	broker.Restart()
+	broker.Run("put", "jobs", "--task", "send-mail", `{"to": "carol@example.com"}`)
+	testbed.Until(t, "the mail", func() bool { return worker.output.Count("mail to carol@example.com on attempt 1") > 0 })
+	if err := worker.Process.Signal(syscall.SIGTERM); err != nil || worker.Wait() != nil {
+		t.Error("the worker has not ended cleanly")
+	}
+}
+
+// checkService takes examples/service through a crash of the broker, and sends it SIGTERM while it is billing.
+func checkService(t *testing.T, broker *testbed.Broker, r *reader) {
+	service := r.start("service")
+	output := &service.output
+	status := service.status
 	var ids []string
 	var customers sync.WaitGroup
 	order := func(count int) {

@@ -69,6 +69,8 @@ func newWorker(ctx context.Context, q *Queue, subscriber string, handler Handler
 //
 // If handlers outlast the DrainTimeout, their contexts end, and Wait returns an error that wraps [context.DeadlineExceeded] without
 // waiting for them. Their messages are delivered again.
+//
+// If the broker is down, a drain waits for it until 5 seconds after the last job, within the DrainTimeout, to report the results.
 func (w *Worker) Wait() error {
 	<-w.done
 	return w.result

@@ -79,6 +79,9 @@ func (r *Registry) Record() *Recording {
 }
 
 // RecordWithIDs is like [Registry.Record], but the receipt of each job without a Transaction has a placeholder as its Handle and job id.
+//
+// [Registry.EnqueueManyWithIDs] returns placeholders in both kinds of recording. [Registry.CancelJob] returns false for an id that was not
+// recorded.
 func (r *Registry) RecordWithIDs() *Recording {
 	return r.record(true)
 }

@@ -23,8 +23,11 @@ var ErrHung = errors.New("a job was given up and has not returned")
 
 // RunOptions are the settings of a worker. The first three fields are as in [hqueue.SubscribeOptions].
 type RunOptions struct {
-	Concurrency  int
-	Options      map[string]string
+	// Concurrency is how many jobs run at a time, apart from those of tasks with their own slots.
+	Concurrency int
+	// Options are the subscriber's, such as "max-run-time": "4h". They apply only if this worker creates the subscriber.
+	Options map[string]string
+	// DrainTimeout is how long running jobs get once the worker stops. The default is 30 seconds.
 	DrainTimeout time.Duration
 	// EndWhenHung makes Run return [ErrHung] after a job hangs, so that a supervisor can restart the process. The worker takes jobs until
 	// those that were running at the hang have ended, and drains then. DrainTimeout cuts off a job only once the worker is told to stop.

@@ -10,6 +10,13 @@ import (
 )
 
 // A Task is a kind of job whose argument has the type A, which encoding/json must write as an object. Use struct{} for none.
+//
+// An enqueue refuses a string that is not UTF-8, and a struct whose content is all in unexported fields. Other unexported fields are
+// left out.
+//
+// In a worker, a missing field gets its zero value, and a field that A lacks fails the job. A number in an any arrives as a float64, and
+// an integer that this would round fails the job. So does a large float that another program has written without a decimal point, because
+// it looks like such an integer. [Config.LossyArguments] turns off the checks for values that JSON changes.
 type Task[A any] struct {
 	registry *Registry
 	name     string
@@ -57,7 +64,10 @@ type HandleOptions struct {
 }
 
 // Handle sets the function that runs the task's jobs. Its context and result are those of a [hqueue.Handler].
-// Call it before [Registry.Run], or the worker has to reconnect. It panics if the task has a handler, or the options are invalid.
+// It panics if the task has a handler, or the options are invalid.
+//
+// A worker gets only the jobs of tasks that have a handler. Call Handle before [Registry.Run]: a later call makes the worker reconnect,
+// which can repeat a job that finishes at that moment.
 func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, options HandleOptions) {
 	if run == nil {
 		panic(fmt.Sprintf("tasks: task %q needs a function", t.name))

@@ -23,6 +23,9 @@ const bulkStatement = "SELECT hqueue_outbox.put($1::text, job->>0, job->>1, job-
 	"FROM jsonb_array_elements($2::text::jsonb) WITH ORDINALITY AS jobs (job, place) ORDER BY place"
 
 // A Transaction runs a statement in the caller's PostgreSQL transaction. [SQL] and [Pgx] make one.
+//
+// Both also accept a pool, or a connection outside a transaction. The job then survives a rollback, and the registry warns once. It cannot
+// detect that for a *sql.Conn of a driver other than pgx, or for a Transaction that you write yourself.
 type Transaction func(ctx context.Context, statement string, arguments ...any) error
 
 // MarshalJSON lets [JobOptions] be written as JSON. It fails unless the transaction is nil, because JSON would lose it.

@@ -14,6 +14,7 @@ import { Session } from "./session";
 import { ignorable } from "./time";
 import { Writer } from "./wire/writer";
 
+/** The settings of a {@link Client}. To rotate a token or a certificate, replace its file. */
 export interface ClientOptions extends CredentialOptions {
   /** `hqueue://HOST:PORT[,HOST:PORT]`. By default `HQUEUE_CONNECT`, or else `127.0.0.1:9190`. */
   url?: string | undefined;
@@ -46,7 +47,10 @@ export let sessionOf: (client: Client) => Session;
 /** For the task layer. It marks a new queue, so that the broker reports it while it has no subscriber. */
 export let ensureJobQueue: (client: Client, name: string, options: QueueOptions & CallOptions, dedupWindowMs?: number) => Promise<Queue>;
 
-/** One client serves a whole process. While it has no worker and nothing to send, it does not keep the process alive. */
+/**
+ * The connections to one cluster. One client serves a whole process. It keeps the process alive only while it has a worker, a call or
+ * unsent messages.
+ */
 export class Client {
   readonly #session: Session;
 
@@ -68,7 +72,7 @@ export class Client {
     this.#session = new Session(settings, new Log(given.logger, given.onError));
   }
 
-  /** Makes no call, so the queue need not exist yet. */
+  /** Returns the queue with this name. It makes no call, so the queue need not exist yet. */
   queue(name: string): Queue {
     return new SessionQueue(this.#session, checkText("the name of a queue", name));
   }

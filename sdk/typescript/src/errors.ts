@@ -20,7 +20,21 @@ const BROKER_CODES = [
 ] as const;
 const REASONS = ["NOT_OWNER", "NO_SESSION", "EARLIER_FAILED", "OWNER_TOO_OLD", "NOT_STORED"] as const;
 
-/** A broker's error code, or one of the SDK's own. Later versions may add codes. */
+/**
+ * A broker's error code, as described in `docs/errors.md`, or one of the SDK's own. Later versions may add codes.
+ *
+ * | The SDK's code | Meaning |
+ * |---|---|
+ * | `NETWORK` | No broker could be reached, or the connection was lost |
+ * | `TIMEOUT` | A call or a wait took too long |
+ * | `CERTIFICATE` | The client or the broker does not accept the other's certificate |
+ * | `UNSUPPORTED` | The broker is too old |
+ * | `CLOSED` | The client or the producer is closed |
+ * | `BUFFER_FULL` | Too many sends are waiting |
+ * | `DAMAGED` | A scan has skipped damaged messages |
+ * | `HUNG` | Abandoned jobs that have not returned fill all slots of a worker, or one has ended a worker with `stopOnHang` |
+ * | `INTERNAL` | The SDK has failed, or a reply was incomplete |
+ */
 export type ErrorCode =
   | (typeof BROKER_CODES)[number]
   | "NETWORK"
@@ -47,7 +61,9 @@ export interface ErrorDetails {
 /** A call failed. Invalid arguments throw `TypeError` or `RangeError` instead. */
 export class HQueueError extends Error {
   override readonly name = "HQueueError";
+  /** What went wrong. Compare this rather than the message. */
   readonly code: ErrorCode;
+  /** A special case of the code, if the broker has named one. */
   readonly reason: ErrorReason | undefined;
   /** Whether the same call can succeed later. */
   readonly retryable: boolean;
@@ -63,15 +79,18 @@ export class HQueueError extends Error {
   }
 }
 
+/** The options of {@link Busy}. */
 export interface BusyOptions {
   /** Replaces the subscriber's backoff. Only the messages that are ordered after this one wait with it. */
   retryAfterMs?: number | undefined;
+  /** The error that led to this one. */
   cause?: unknown;
 }
 
 /** Thrown by a handler: deliver the message again later, without counting an attempt. */
 export class Busy extends Error {
   override readonly name = "Busy";
+  /** How long the message waits, or undefined for the subscriber's backoff. */
   readonly retryAfterMs: number | undefined;
 
   constructor(reason?: string, options: BusyOptions = {}) {

@@ -5,9 +5,11 @@ import * as F from "./fields";
 import { type Data, dataEntries } from "./message";
 import { Writer } from "./wire/writer";
 
+/** Selects the messages of a worker or a scan. */
 export interface FilterOptions {
   /** Only messages that have one of these topics, or one of `topicPrefixes`. */
   topics?: readonly string[] | undefined;
+  /** Only messages whose topic starts with one of these, or is one of `topics`. */
   topicPrefixes?: readonly string[] | undefined;
   /** Only messages whose headers have all of these values. */
   match?: Readonly<Record<string, Data>> | undefined;

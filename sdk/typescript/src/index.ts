@@ -1,4 +1,18 @@
-// The SDK's public API, apart from the test broker in testing/. docs/typescript.md is its manual.
+/**
+ * The TypeScript SDK for HQueue. The manual's page `docs/typescript.md` has examples.
+ *
+ * {@link Tasks} defines, enqueues and runs background jobs. For other messages, {@link connect} returns a {@link Client}, which has a
+ * {@link Queue} for each name. The module `hqueue-sdk/testing` starts a broker for a test.
+ *
+ * Invalid arguments cause a `TypeError` or a `RangeError`. That includes an option that the call does not have, or that is `null`.
+ * An aborted call rejects with its signal's reason, and a bulk enqueue with an {@link EnqueueManyError}. Any other failure is an
+ * {@link HQueueError}.
+ *
+ * The SDK installs no signal handler. It ignores the fake timers of test runners, whether they are installed before or after it is
+ * imported, so its timeouts and retries always take real time.
+ *
+ * @packageDocumentation
+ */
 
 export { Client, type ClientOptions, connect, type QueueOptions } from "./client";
 export { Busy, type BusyOptions, type ErrorCode, type ErrorReason, HQueueError, Reject } from "./errors";

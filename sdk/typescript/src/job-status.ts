@@ -7,10 +7,12 @@ import { dateOf } from "./put";
 import { resultOf } from "./wire/framing";
 import { Writer } from "./wire/writer";
 
-/** docs/job-life.md describes each state. */
+/** What has become of a job. `docs/job-rules.md` describes each state. */
 export type JobState = "scheduled" | "queued" | "running" | "retrying" | "succeeded" | "dead" | "skipped" | "unknown";
 
+/** The result of `Tasks.status` and `Client.jobStatus`. */
 export interface JobStatus {
+  /** What has become of the job. */
   readonly state: JobState;
   /** One word that says more about the state, such as `paused` or `expires`. Brokers may add values. */
   readonly reason?: string | undefined;
@@ -30,8 +32,9 @@ export interface JobStatus {
   readonly subscriber?: string | undefined;
 }
 
+/** The options of `Client.jobStatus`. */
 export interface JobStatusOptions extends CallOptions {
-  /** By default, the subscriber with which the message has got least far. */
+  /** The subscriber to report on. By default, it is the one that has made the least progress with this message. */
   subscriber?: string | undefined;
 }
 

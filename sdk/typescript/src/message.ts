@@ -10,12 +10,17 @@ import { Writer } from "./wire/writer";
 /** Bytes, or text that is sent as UTF-8. */
 export type Data = string | Uint8Array;
 
+/** A stored message, as a handler or a scan gets it. */
 export interface Message {
+  /** The label that the put gave it. For a job, this is the name of its task. */
   readonly topic: string;
+  /** The bytes of its value. See also `text` and `json`. */
   readonly value: Buffer;
+  /** Its key, if it has one. */
   readonly key: string | undefined;
   /** The headers as UTF-8 text. The key is the header `hq-key`. */
   readonly headers: Readonly<Record<string, string>>;
+  /** The partition that stores it. */
   readonly partition: number;
   /** TIMESTAMP:SEQUENCE. It is unique within the partition. */
   readonly id: string;

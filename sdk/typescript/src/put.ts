@@ -10,14 +10,17 @@ import { decodeError, MAX_PAYLOAD_BYTES } from "./wire/framing";
 import type { Struct } from "./wire/reader";
 import { Writer } from "./wire/writer";
 
+/** The options that a put and a producer's send share. */
 export interface MessageOptions extends CallOptions {
   /** Messages with the same key go to the same partition, and stay in order. */
   key?: Data | undefined;
+  /** Names and values that are stored with the message, and that a filter can match. */
   headers?: Readonly<Record<string, Data>> | undefined;
   /** By default the key selects the partition, or else any is used. */
   partition?: number | undefined;
 }
 
+/** The options of `Queue.put`. */
 export interface PutOptions extends MessageOptions {
   /** A repeat with the same idempotency key stores nothing, so the SDK can retry after a lost reply. */
   idempotencyKey?: Data | undefined;
@@ -45,7 +48,12 @@ export interface Receipt {
   readonly id?: string | undefined;
   /** Identifies a delayed put. */
   readonly handle?: string | undefined;
-  /** The id for `Tasks.status` and `Client.jobStatus`. It is in the JSON, but not in a copy. A job in a transaction has none. */
+  /**
+   * The id for `Tasks.status`, `Tasks.cancelJob` and `Client.jobStatus`, which you can store, log or put in a URL. A handler finds the same
+   * id in `message.jobId`. A job in a transaction has none here.
+   *
+   * It is in the receipt's JSON, but a spread leaves it out, so read it by name: `const { jobId } = await task.enqueue(args)`.
+   */
   readonly jobId?: string | undefined;
   /** When a delayed put is due. */
   readonly deliverAt?: Date | undefined;

@@ -19,9 +19,11 @@ import type { Handler } from "./worker/runner";
 import type { SubscribeOptions } from "./worker/subscription";
 import { startWorker, type Worker } from "./worker/worker";
 
+/** The operations on one queue. `Client.queue` and `Client.ensureQueue` return it. */
 export interface Queue {
+  /** The queue's name. */
   readonly name: string;
-  /** Stores one message, and resolves when it is durable. */
+  /** Stores one message, and resolves when it is durable. Concurrent puts share one connection. */
   put(topic: string, value: Data, options?: PutOptions): Promise<Receipt>;
   /** Creates a producer, which sends messages in batches and retries without duplicates. Reuse it. */
   producer(options?: ProducerOptions): Producer;
@@ -29,10 +31,11 @@ export interface Queue {
   cancel(put: Receipt | { handle: string } | { name: string; key?: Data | undefined }, options?: CallOptions): Promise<boolean>;
   /** Says what has happened to a message or a delayed put, for each subscriber. */
   explain(message: Receipt | { partition: number; id: string } | { handle: string }, options?: CallOptions): Promise<Explanation>;
+  /** Returns a subscriber's backlog. Rejects with `NOT_FOUND` if there is no such subscriber. */
   lag(subscriber: string, options?: CallOptions): Promise<Lag>;
   /** Lists the stored schedules. One that comes due meanwhile may be listed twice. */
   schedules(options?: CallOptions): AsyncIterableIterator<Schedule>;
-  /** Reads the stored messages, one partition after the other. */
+  /** Reads the stored messages without consuming them, one partition after the other. */
   scan(options?: ScanOptions): AsyncIterableIterator<Message>;
   /** Starts a worker, and resolves once it is attached to a broker. The subscriber is created if it is new. */
   subscribe(subscriber: string, handler: Handler, options?: SubscribeOptions): Promise<Worker>;

@@ -11,7 +11,7 @@ import type { CallOptions, Link } from "./net/link";
 import { RESULT, resultOf } from "./wire/framing";
 import { Writer } from "./wire/writer";
 
-/** `timeoutMs` applies to each page of messages. */
+/** Selects the messages of a scan. `timeoutMs` applies to each page of messages. */
 export interface ScanOptions extends FilterOptions, CallOptions {
   /** Inclusive. By default the oldest message. */
   start?: Position | undefined;

@@ -28,6 +28,7 @@ export interface Standing {
   readonly outcomeReason?: string | undefined;
 }
 
+/** The result of `Queue.explain`. */
 export interface Explanation {
   /** Such as `stored` or `expired`. For a handle also `delayed`, or `cancelled` if it was cancelled or replaced. Brokers may add values. */
   readonly state: string;
@@ -46,6 +47,7 @@ export interface Explanation {
   readonly outcomeReason?: string | undefined;
 }
 
+/** The backlog of a subscriber. */
 export interface Lag {
   /** The messages that the subscriber has not consumed yet. */
   readonly messages: number;

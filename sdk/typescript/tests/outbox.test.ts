@@ -1,9 +1,9 @@
 // Enqueues in transactions of a real PostgreSQL server, with the usual drivers.
 
 import assert from "node:assert/strict";
-import { chmodSync, readdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { test, type TestContext } from "node:test";
+import { test } from "node:test";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { Tasks, type Transaction } from "hqueue-sdk";
 import knex from "knex";
@@ -11,27 +11,11 @@ import pg from "pg";
 import postgres from "postgres";
 import { fromDrizzle } from "./adapters/drizzle";
 import { fromKnex } from "./adapters/knex";
-import { all, atEnd, Broker, directory, freePort, hqueue, PACKAGE, run, until } from "./support";
+import { MANUAL } from "./manual";
+import { startPostgres } from "./postgres";
+import { all, atEnd, Broker, hqueue, PACKAGE, until } from "./support";
 
-const VERSIONS = "/usr/lib/postgresql";
 const HOUR_MS = 3_600_000;
-
-async function startPostgres(t: TestContext): Promise<string> {
-  const folder = directory(t);
-  const tools = join(VERSIONS, readdirSync(VERSIONS)[0], "bin");
-  const runTool = (name: string, ...flags: string[]) => {
-    // PostgreSQL refuses to run as root.
-    const asUser = process.getuid?.() === 0 ? ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"] : [];
-    const [command, ...args] = [...asUser, join(tools, name), "--pgdata=data", ...flags];
-    return run(command, args, folder);
-  };
-  chmodSync(folder, 0o777);
-  await runTool("initdb", "--no-sync", "--auth=trust", "--username=shop", "--encoding=UTF8", "--no-locale");
-  const port = await freePort();
-  await runTool("pg_ctl", "--log=log", `--options=-h 127.0.0.1 -p ${port} -k ''`, "start");
-  atEnd(t, () => runTool("pg_ctl", "--mode=immediate", "stop"));
-  return `postgres://shop@127.0.0.1:${port}/postgres`;
-}
 
 test("a job is stored if its transaction commits", async (t) => {
   const url = await startPostgres(t);
@@ -55,9 +39,8 @@ test("a job is stored if its transaction commits", async (t) => {
     await tasks.enqueueMany(kinds.map((options) => mail.job({ to: end }, { transaction, ...options })));
     await transaction.query(end);
   }
-  await sql.begin((inner) =>
-    mail.enqueue({ to: "Zoë\0" }, { ...keyed, transaction: { query: (text, values) => inner.unsafe(text, values) } }),
-  );
+  assert.ok(MANUAL.includes("{ query: (text, values) => tx.unsafe(text, values) }"));
+  await sql.begin((tx) => mail.enqueue({ to: "Zoë\0" }, { ...keyed, transaction: { query: (text, values) => tx.unsafe(text, values) } }));
 
   const delayed = async () => (await broker.run("delayed", "list", "jobs")).match(/\d{4}-\S+Z/g) ?? [];
   await until("the relay", async () => (await all(queue.scan())).length === 2 && (await delayed()).length === 2);
@@ -89,7 +72,7 @@ test("pools, connections and query builders", async (t) => {
   for (const [name, transact] of Object.entries(transactions)) {
     await t.test(`the manual's adapter for ${name} commits and rolls back`, async () => {
       const source = readFileSync(join(PACKAGE, `tests/adapters/${name}.ts`), "utf8");
-      assert.ok(readFileSync(join(PACKAGE, "../../docs/typescript.md"), "utf8").includes(source));
+      assert.ok(MANUAL.includes(source));
       const tasks = new Tasks(name);
       const mail = tasks.declare<{ to: string }>("mail");
       const mails = Array.from({ length: 1200 }, (_, n) => ({ to: `${n} o'Zoë\0 "\\ ? $1` }));

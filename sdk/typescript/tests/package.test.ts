@@ -2,11 +2,12 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { atEnd, BROKER, Broker, directory, freePort, PACKAGE, run, until } from "./support";
+import { EXAMPLES, FRAMEWORK_EXAMPLES, MANUAL, saveExamples } from "./manual";
+import { all, atEnd, BROKER, Broker, directory, freePort, PACKAGE, run, until } from "./support";
 
 async function install(t: TestContext): Promise<string> {
   const project = directory(t);
@@ -15,19 +16,10 @@ async function install(t: TestContext): Promise<string> {
   const tarball = (await npm("pack", PACKAGE)).trim();
   await npm("install", "--no-audit", "--no-fund", `./${tarball}`);
   mkdirSync(join(project, "node_modules/@types"));
-  for (const name of ["express", "@types/express", "@types/node", "@types/pg"]) {
+  for (const name of ["express", "@types/express", "@types/node"]) {
     symlinkSync(join(PACKAGE, "node_modules", name), join(project, "node_modules", name));
   }
   return project;
-}
-
-/** Saves each example under the name in its first line. */
-function saveExamples(project: string): string[] {
-  const page = readFileSync(join(PACKAGE, "../../docs/typescript.md"), "utf8");
-  return [...page.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)].map(([, code, name]) => {
-    writeFileSync(join(project, name), code);
-    return name;
-  });
 }
 
 const BOTH_WAYS = `
@@ -43,22 +35,15 @@ import("hqueue-sdk").then((imported) => {
 
 test("the package works outside the checkout", async (t) => {
   const project = await install(t);
-  const examples = saveExamples(project);
-  assert.deepEqual(examples, [
-    "tasks.ts",
-    "server.ts",
-    "newsletter.ts",
-    "checkout.ts",
-    "tasks.test.ts",
-    "put.ts",
-    "produce.ts",
-    "worker.ts",
-    "scan.ts",
-    "orders.test.ts",
-  ]);
+  const examples = [...EXAMPLES.keys()].filter((name) => !FRAMEWORK_EXAMPLES.includes(name));
+  assert.deepEqual(examples, ["tasks.ts", "sign-up.ts", "worker.ts", "tasks.test.ts", "broker.test.ts", "server.ts", "orders.ts"]);
+  saveExamples(project, examples);
+  const bulk = /`(tasks\.enqueueMany\(.*?)`/.exec(MANUAL)?.[1];
+  const mails = 'const mails = ["ann", "bob"].map((name) => ({ to: `${name}@example.com`, subject: "News" }));';
+  writeFileSync(join(project, "newsletter.ts"), `import { sendMail, tasks } from "./tasks.js";\n${mails}\nconsole.log(await ${bulk});`);
   writeFileSync(join(project, "both-ways.cts"), BOTH_WAYS);
   const flags = ["--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022", "--lib", "es2022"];
-  await run(join(PACKAGE, "node_modules/.bin/tsc"), [...flags, ...examples, "both-ways.cts"], project);
+  await run(join(PACKAGE, "node_modules/.bin/tsc"), [...flags, ...examples, "newsletter.ts", "both-ways.cts"], project);
   const broker = await Broker.start(t);
   const start = (file: string, env?: Record<string, string>) => broker.node(join(project, file), env);
 
@@ -67,18 +52,16 @@ test("the package works outside the checkout", async (t) => {
   });
 
   await t.test("the manual's examples of messages", async () => {
-    assert.equal(await start("put.js").succeeds(), "stored\ntrue\n");
-    assert.match(await start("produce.js").succeeds(), /^\d+:\d+\n$/);
-    assert.equal(await start("scan.js").succeeds(), 'customer-42 {"order":17}\n');
-    const worker = start("worker.js");
-    await worker.prints("charged order 17");
+    const worker = start("orders.js");
+    await worker.prints("billed { order: 17 }");
     worker.process.kill("SIGTERM");
-    await worker.succeeds();
+    assert.equal(await worker.succeeds(), 'customer-42 {"order":17}\nbilled { order: 17 }\n');
+    assert.equal((await all(broker.client().queue("orders").scan({ topics: ["viewed"] }))).length, 1000);
     assert.equal(worker.errors, "");
   });
 
   await t.test("the manual's example of a test broker", async () => {
-    assert.match(await start("orders.test.js", { HQUEUE_BIN: BROKER }).succeeds(), /pass 1/);
+    assert.match(await start("broker.test.js", { HQUEUE_BIN: BROKER }).succeeds(), /pass 1/);
   });
 
   await t.test("the manual's examples of tasks", async () => {
@@ -94,6 +77,15 @@ test("the package works outside the checkout", async (t) => {
     server.process.kill("SIGTERM");
     await server.succeeds();
     assert.equal(server.errors, "");
+  });
+
+  await t.test("the manual's worker drains on a signal", async () => {
+    const worker = start("worker.js");
+    await start("sign-up.js").succeeds();
+    await worker.prints("Welcome to ann@example.com, attempt 1");
+    worker.process.kill("SIGTERM");
+    await worker.succeeds();
+    assert.equal(worker.errors, "");
   });
 
   await t.test("the manual's service drains while a request is still open", async (inner) => {

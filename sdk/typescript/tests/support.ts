@@ -1,7 +1,7 @@
 // Brokers and programs that end with their test.
 
 import assert from "node:assert/strict";
-import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { type ChildProcess, execFile, spawn, type SpawnOptions } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
@@ -94,10 +94,13 @@ export class Program {
   output = "";
   errors = "";
   readonly #closed: Promise<unknown[]>;
+  readonly #isGroup: boolean;
 
-  constructor(t: TestContext, command: string, args: string[], env: Record<string, string> = {}) {
+  /** With `detached`, it gets a process group of its own, and `kill` also ends the processes that it has started. */
+  constructor(t: TestContext, command: string, args: string[], env: Record<string, string> = {}, options: SpawnOptions = {}) {
+    this.#isGroup = options.detached ?? false;
     // Without NODE_TEST_CONTEXT, a program that has tests of its own reports them as usual.
-    this.process = spawn(command, args, { env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...env } });
+    this.process = spawn(command, args, { ...options, env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...env } });
     this.process.stdout?.on("data", (chunk) => (this.output += chunk));
     this.process.stderr?.on("data", (chunk) => (this.errors += chunk));
     this.#closed = once(this.process, "close");
@@ -119,7 +122,12 @@ export class Program {
   }
 
   async kill(): Promise<void> {
-    this.process.kill("SIGKILL");
+    try {
+      if (this.#isGroup && this.process.pid) process.kill(-this.process.pid, "SIGKILL");
+      else this.process.kill("SIGKILL");
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+    }
     await this.#closed;
   }
 }

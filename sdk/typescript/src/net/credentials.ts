@@ -6,6 +6,7 @@ import { resolve } from "node:path";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { describe } from "../errors";
 
+/** The files for TLS. They are read again for each new connection. */
 export interface TlsOptions {
   /** A PEM file of the authorities to trust. By default `HQUEUE_TLS_CA`, or else Node's own. */
   caFile?: string | undefined;

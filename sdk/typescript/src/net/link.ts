@@ -8,6 +8,7 @@ import { type Brokers, NO_ARGUMENTS } from "./brokers";
 import type { CallLimits, Connection } from "./connection";
 import { retry } from "./retries";
 
+/** Limits how long a call waits. */
 export interface CallOptions {
   /** Ends the wait, and rejects with the signal's reason. A request that was already sent may still take effect. */
   signal?: AbortSignal | undefined;

@@ -16,6 +16,7 @@ import type { Item as Sendable } from "./partition";
 import { Sender } from "./sender";
 import { type Unseen, Watched } from "./watched";
 
+/** The settings of a {@link Producer}. */
 export interface ProducerOptions {
   /** How long a message is retried, up to 5 minutes. By default 60 s. */
   retryForMs?: number | undefined;
@@ -29,10 +30,13 @@ export interface Sent {
   readonly receipt: Promise<Receipt>;
 }
 
+/** Sends messages in batches, keeps the order of each key, and retries without duplicates. `Queue.producer` creates one. */
 export interface Producer {
   /**
    * Resolves once the message is in the buffer, which is at once unless that is full. `signal` and `timeoutMs` end only this wait, and the
    * message is then never stored. An aborted send does not count as a failed message. Invalid arguments throw at once.
+   *
+   * Await each send. If the sends that wait for room add up to 32 MiB, further ones fail with `BUFFER_FULL`.
    */
   send(topic: string, value: Data, options?: MessageOptions): Promise<Sent>;
   /** Waits until all earlier messages are stored or have failed. Rejects if a message has failed that no flush has reported. */

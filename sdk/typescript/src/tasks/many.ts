@@ -15,8 +15,11 @@ const CHUNK_BYTES = 1 << 20;
 export interface JobFailure {
   /** Its position in the iterable, from 0. */
   readonly index: number;
+  /** The job, which can be passed to `enqueueMany` again. */
   readonly job: Job;
+  /** Why it failed. */
   readonly error: unknown;
+  /** Whether it may be stored despite the error. */
   readonly maybeStored: boolean;
 }
 

@@ -27,6 +27,7 @@ const TRACING_HEADERS = new Set([
 ]);
 const TRACING_PREFIX = /^(x-b3|x-datadog|uberctx|ot-tracer|ot-baggage|x-instana|sw8)-/i;
 
+/** The enqueues and cancels that `Tasks.record` has collected. */
 export interface Recording {
   /** Every enqueue in order, with the options that were given, even if it was replaced or cancelled later. `args` has been through JSON. */
   readonly enqueued: readonly Readonly<{ task: string; args: unknown } & EnqueueOptions>[];

@@ -4,6 +4,7 @@ import type { Message } from "../message";
 import type { PutOptions, Receipt } from "../put";
 import type { HandlerContext } from "../worker/runner";
 
+/** The second argument of a task's handler. */
 export interface TaskContext extends HandlerContext {
   /** The job's message, with its `jobId`, `attempt`, `key`, `id` and `headers`. */
   readonly message: Message;
@@ -15,6 +16,7 @@ export type TaskHandler<Args, Result = unknown> = (args: Args, context: TaskCont
 /** Wraps every job. It must await `run`, and let its error through. */
 export type TaskHook = (context: TaskContext, run: () => Promise<void>) => unknown;
 
+/** A task's policy, and the check of its arguments. */
 export interface TaskOptions<Args> {
   /** How often a job may fail or time out, even during an outage. It replaces the subscriber's `max-attempts`. */
   attempts?: number | undefined;
@@ -22,15 +24,21 @@ export interface TaskOptions<Args> {
   retryMinMs?: number | undefined;
   /** Replaces the subscriber's `retry-max`. */
   retryMaxMs?: number | undefined;
-  /** Replaces the subscriber's `max-run-time`. */
+  /** How long an attempt may run. The context's `signal` is then aborted. It replaces the subscriber's `max-run-time`. */
   timeoutMs?: number | undefined;
   /** Skips a job that has been due for longer than this when it would start. */
   expiresMs?: number | undefined;
   /** Whether to run an occurrence of a schedule if a later one is waiting. By default `run`. */
   missed?: "run" | "skip" | undefined;
-  /** Gives the task 1 to 10,000 slots of its own, in addition to `concurrency`. Its jobs run only in these slots, and no other job does. */
+  /**
+   * Gives the task 1 to 10,000 slots of its own, in addition to `concurrency`. Its jobs run only in these slots, and no other job does.
+   * All slots share the process's event loop.
+   */
   slots?: number | undefined;
-  /** Checks a job's JSON object before the handler gets it, for example with a Zod schema. If it throws, the attempt fails. */
+  /**
+   * Checks a job's JSON object before the handler gets it, for example with a Zod schema. If it throws, the attempt fails.
+   * Without it, nothing checks the arguments at run time.
+   */
   parse?: ((value: unknown) => Args) | undefined;
 }
 
@@ -38,25 +46,36 @@ export interface TaskOptions<Args> {
 export type ScheduleOptions = Pick<PutOptions, "cron" | "timeZone" | "everyMs">;
 
 /**
- * A PostgreSQL connection with an open transaction, such as a client of `pg`.
- * The placeholders are `$1`, `$2` and so on, each once and in order.
+ * A PostgreSQL connection with an open transaction, such as a client of `pg`. The manual has adapters for other libraries.
+ * The driver's own errors and timeouts apply to an enqueue in a transaction.
+ *
+ * With a pool, or a client on which you have not run `BEGIN`, the job survives your rollback. The SDK warns once about a pool of `pg`, and
+ * about such a client if your version of `pg` has `getTransactionStatus`. It cannot detect either behind an adapter.
  */
 export interface Transaction {
+  /** Runs one statement. The placeholders are `$1`, `$2` and so on, each once and in order. */
   query(text: string, values: (string | null)[]): PromiseLike<unknown>;
 }
 
-/** Without a key, a job with a name uses that as its key, and any other job runs in parallel with the rest of its task. */
+/**
+ * The options of a put, except `partition`. Without a key, a job with a name uses that as its key, and any other job runs in parallel
+ * with the rest of its task.
+ */
 export type EnqueueOptions = Omit<PutOptions, "partition"> & {
   /** Stores the job in this transaction's outbox, so that it runs only after a commit. It excludes `name` and `idempotencyKey`. */
   transaction?: Transaction | undefined;
 };
 
+/** The options of one job in a bulk enqueue. Give `signal` and `timeoutMs` to `Tasks.enqueueMany` instead. */
 export type JobOptions = Omit<EnqueueOptions, "signal" | "timeoutMs">;
 
 /** A call of a task for `Tasks.enqueueMany`. Only the task's `job` method can create one. */
 export interface Job {
+  /** The name of its task. */
   readonly task: string;
+  /** The arguments, as they were given. */
   readonly args: unknown;
+  /** The options, as they were given. */
   readonly options: Readonly<JobOptions>;
 }
 
@@ -64,12 +83,28 @@ export interface Job {
 export interface DeclaredTask<Args> {
   /** The topic of its jobs. */
   readonly name: string;
-  /** Stores a job durably, and retries while the broker is unreachable. The arguments must be a JSON object. */
+  /**
+   * Stores a job durably, and retries while the broker is unreachable.
+   *
+   * The undelayed jobs of a key are stored in the order of the calls, even if you do not await each. The exception is two jobs that both
+   * have an `idempotencyKey`: if the first has to be retried, the second can overtake it.
+   *
+   * The arguments must be an object, and reach the handler through JSON. A value with a `toJSON` method arrives as the result of that, so a
+   * `Date` becomes a string. A class instance arrives as a plain object, and methods and `undefined` properties are left out. With an
+   * `idempotencyKey`, the properties are sorted by name.
+   *
+   * The call rejects with a `TypeError` for other values that JSON would change: `NaN`, infinities, a `bigint`, `undefined` in an array,
+   * and objects such as `Map` and `Error`.
+   *
+   * A job from another language can contain an integer that JavaScript would round, or invalid UTF-8. If the handler reads or copies that
+   * property, it throws `Reject`, which makes the job a dead letter.
+   */
   enqueue(args: Args, options?: EnqueueOptions): Promise<Receipt>;
   /** Describes a job for `Tasks.enqueueMany`, and stores nothing. */
   job(args: Args, options?: JobOptions): Job;
 }
 
+/** A task that has its handler in this program. */
 export interface Task<Args, Result = unknown> extends DeclaredTask<Args> {
   /** Runs the handler in a unit test, without a broker or the hook. The arguments pass through JSON and `parse`, as in a worker. */
   call(args: Args, context?: Partial<TaskContext>): Promise<Awaited<Result>>;

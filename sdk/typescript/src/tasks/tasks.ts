@@ -25,18 +25,22 @@ import { Sender } from "./sender";
 import { Startup } from "./startup";
 import type { DeclaredTask, Job, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
 
-/** `partitions`, `ttlMs` and `dedupWindowMs` apply if the queue has to be created. */
+/** The settings of {@link Tasks}. `partitions`, `ttlMs` and `dedupWindowMs` apply only if the queue has to be created. */
 export interface TasksOptions extends QueueOptions {
   /** How long an idempotency key is remembered, from 2 minutes, the default, to 24 hours. */
   dedupWindowMs?: number | undefined;
-  /** By default a client is created on first use, from `HQUEUE_CONNECT` and the other variables. */
+  /** The client to use, which `close` then leaves open. By default one is created on first use, from `HQUEUE_CONNECT` and the other variables. */
   client?: Client | undefined;
   /** How long an enqueue, a cancel or a status call may take, including its retries, up to 60 s. By default 30 s. */
   timeoutMs?: number | undefined;
+  /** Wraps every job, for example for tracing or clean-up. */
   around?: TaskHook | undefined;
   /** Gets the warnings and errors of the task layer, and of the client that it creates. By default `console`. */
   logger?: Logger | undefined;
-  /** Lets JSON change arguments, for example round a large integer or empty an `Error`, instead of failing. Off by default. */
+  /**
+   * Lets JSON change arguments, for example round a large integer or empty an `Error`, instead of failing. Off by default.
+   * `NaN`, infinities, a `bigint`, a `Map`, a `Set` and a promise are still refused.
+   */
   lossyArguments?: boolean | undefined;
   /** Makes a task's `call` pass its arguments to the handler as they are, without JSON and `parse`. Off by default. */
   directCalls?: boolean | undefined;
@@ -62,6 +66,7 @@ export class Tasks {
   #link: TaskLink | undefined;
   #closing: Promise<void> | undefined;
 
+  /** Takes the name of the queue. It connects on first use, and the first enqueue or worker creates the queue if it is missing. */
   constructor(queue: string, options: TasksOptions = {}) {
     this.#queueName = checkText("the name of a queue", queue);
     this.#options = checkOptions("Tasks", options);
@@ -80,7 +85,12 @@ export class Tasks {
     return this.#running ? (this.#worker?.state ?? "CONNECTING") : "STOPPED";
   }
 
-  /** Defines a task. Its argument is a JSON object, or nothing. Only a task without an argument can have a schedule. */
+  /**
+   * Defines a task. Its argument is a JSON object, or nothing. Only a task without an argument can have a schedule.
+   *
+   * Call this before `run`. A later call makes the worker reconnect, which can repeat a job that finishes at that moment.
+   * It throws a `TypeError` if the name is taken. {@link DeclaredTask.enqueue} says which arguments a job can have.
+   */
   task<Args extends object | void = void, Result = unknown>(
     name: string,
     handler: TaskHandler<Args, Result>,
@@ -124,6 +134,11 @@ export class Tasks {
   /**
    * Stores the jobs in batches, keeps the order of each key, and returns their number. `timeoutMs` applies to each batch. It is not atomic:
    * after a failure it stops, and rejects with an `EnqueueManyError` that says which jobs are stored.
+   *
+   * Create the jobs with {@link DeclaredTask.job}. Consecutive jobs with the same `transaction` object share a statement, so create an
+   * adapter only once for each transaction.
+   *
+   * The named jobs of an array are sent in batches. Those of any other iterable are stored one by one, with up to two jobs read ahead.
    */
   async enqueueMany(jobs: Iterable<Job> | AsyncIterable<Job>, options: CallOptions = {}): Promise<number> {
     return this.#enqueuer.enqueueMany(jobs, checkOptions("enqueueMany", options));
@@ -132,23 +147,37 @@ export class Tasks {
   /**
    * Like `enqueueMany` for an array, and returns the id of each job in the same order. A duplicate has the id of its original. If any job has
    * a transaction, it rejects with a `TypeError` and stores nothing, because such a job gets its id only after the commit.
+   *
+   * Other failures cause an `EnqueueManyError`, which has no ids.
    */
   async enqueueManyWithIds(jobs: readonly Job[], options: CallOptions = {}): Promise<string[]> {
     return this.#enqueuer.enqueueManyWithIds(jobs, checkOptions("enqueueManyWithIds", options));
   }
 
-  /** Cancels a named job or a schedule, and returns whether it was pending. Without a key, the name is the key. For an id, use `cancelJob`. */
+  /**
+   * Cancels a named job or a schedule, and returns whether it was pending. Without a key, the name is the key.
+   *
+   * To cancel by id, use `cancelJob`. If this call finds nothing and the name looks like a job id, it logs a warning.
+   */
   async cancel(job: { name: string; key?: Data | undefined }, options: CallOptions = {}): Promise<boolean> {
     if (typeof job === "string") throw new TypeError("cancel takes { name, key }. To cancel a job by its id, use cancelJob");
     return this.#enqueuer.cancel(checkText("name", job.name), job.key, checkOptions("cancel", options));
   }
 
   /**
-   * Cancels a scheduled, queued, retrying or running job. A running one has its `signal` aborted. Returns true if the job is now `skipped` with
-   * the reason `cancelled`, also on a repeated call, and false if it is unknown or has ended in another way. A scheduled job needs the
-   * `produce` grant, and a due one `consume` for the subscriber `tasks`.
+   * Cancels a scheduled, queued, retrying or running job. A running one has its `signal` aborted. The call is safe to repeat, so the SDK
+   * retries it for `timeoutMs`.
    *
-   * An invalid id causes the same errors as in `status`, and a broker up to 0.1.5 `UNSUPPORTED`.
+   * It returns true if the job is now `skipped` with the reason `cancelled`, also on a repeated call. Such a job does not start again.
+   * It returns false if the job is unknown or has ended in another way. A dead letter stays.
+   *
+   * A scheduled job needs the grant `produce`, and a due one `consume:QUEUE:tasks`. The call rejects with:
+   *
+   * - a `TypeError` if the id is empty or is not a string
+   * - `INVALID` if the id is malformed
+   * - `WRONG_STATE` if the id belongs to a schedule, or if the job is queued and the queue has never had a worker
+   * - `NOT_FOUND` or `FORBIDDEN` if the queue or the grant is missing
+   * - `UNSUPPORTED` if the broker is 0.1.5 or older
    */
   async cancelJob(jobId: string | undefined, options: CallOptions = {}): Promise<boolean> {
     return this.#enqueuer.cancelJob(checkJobId(jobId), SUBSCRIBER, checkOptions("cancelJob", options));
@@ -165,6 +194,9 @@ export class Tasks {
   /**
    * Runs the worker until `signal` is aborted or `close` is called, and resolves when it has drained. It waits for a broker that is down,
    * and rejects on an error that waiting does not fix, if the drain times out, or if a job hangs and `stopOnHang` is set.
+   *
+   * The worker gets only the jobs of the tasks that have a handler here, and declares their schedules. Each job starts in the async context
+   * of this call, so an `AsyncLocalStorage` store that a job sets with `enterWith` does not reach the next job.
    */
   async run(options: WorkerOptions = {}): Promise<void> {
     checkOptions("run", options);
@@ -193,7 +225,12 @@ export class Tasks {
     return this.#closing;
   }
 
-  /** Records enqueues and cancels instead of sending them, until the recording is stopped. This is for unit tests. */
+  /**
+   * Records enqueues and cancels instead of sending them, until the recording is stopped. This is for unit tests.
+   *
+   * During a recording, `cancelJob` returns true for a job of that recording, whose status is then `skipped` with the reason `cancelled`.
+   * It returns false for any other id.
+   */
   record(): JobRecording {
     const recorder = new Recorder();
     this.#enqueuer.recorder = recorder;

@@ -14,6 +14,7 @@ const START_TIMEOUT_MS = 60_000;
 /** Short, because every test waits for a start. */
 const POLL_MS = 10;
 
+/** The options of `Broker.start`. */
 export interface BrokerOptions {
   /** The default is `HQUEUE_BIN`, else the project's package `hqueue-server`, else `hqueue` on the `PATH`. */
   binary?: string | undefined;
@@ -54,6 +55,7 @@ export class Broker {
     return broker;
   }
 
+  /** The address to give to `connect`. */
   get url(): string {
     return `hqueue://${this.#address}`;
   }

@@ -13,14 +13,29 @@ import { attemptAt, FAILED, type Failure, REJECTED } from "./push";
 import type { Starts } from "./starts";
 import { AttemptLimit, type TaskLink } from "./tasks";
 
+/** The second argument of a handler. */
 export interface HandlerContext {
-  /** Aborted when the job is abandoned or the drain times out. Its message may then be running elsewhere. */
+  /**
+   * Aborted when the job times out, is cancelled or is otherwise abandoned, or when the drain times out. Its message may then be running
+   * elsewhere.
+   */
   readonly signal: AbortSignal;
   /** Aborted when the worker starts to drain. A long job can then save its progress and throw `Busy`. */
   readonly stopping: AbortSignal;
 }
 
-/** Returning or resolving consumes the message. Throwing fails the attempt, unless the error is `Busy` or `Reject`. */
+/**
+ * Handles one message.
+ *
+ * | The handler | The message |
+ * |---|---|
+ * | Returns or resolves | Is consumed |
+ * | Throws `Busy` | Comes again later, and loses no attempt |
+ * | Throws `Reject` | Is out of attempts at once |
+ * | Throws anything else | Is retried. The broker keeps the error and its stack trace |
+ *
+ * The stored text of an error includes each `cause`, and the members of an `AggregateError`.
+ */
 export type Handler = (message: Message, context: HandlerContext) => unknown;
 
 /** One call of the handler. Most handlers never read `signal`, which is costly to create, so it is created on demand. */

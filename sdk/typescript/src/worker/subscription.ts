@@ -9,19 +9,31 @@ import { type Position, positionText } from "../id";
 import { Writer } from "../wire/writer";
 import { MAX_CONCURRENCY } from "./lane";
 
+/** The settings of a worker, for `Tasks.run` and `Queue.subscribe`. */
 export interface WorkerOptions {
   /** How many handlers run at a time, 1 to 10,000. By default 16, unless the subscriber has the option `connections`. */
   concurrency?: number | undefined;
   /** The options of a new subscriber, named as on the command line, such as `{ "max-attempts": 5 }`. An existing one keeps its own. */
   options?: Readonly<Record<string, string | number | boolean>> | undefined;
-  /** How long running handlers get to finish when the worker stops. By default 30 s. */
+  /**
+   * How long running handlers get to finish when the worker stops. By default 30 s. If they take longer, `close`, `Worker.closed` and
+   * `Tasks.run` reject with `TIMEOUT`.
+   *
+   * If the broker is down, a drain waits for it until 5 s after the last job, within this time, so that it can report the results.
+   */
   drainTimeoutMs?: number | undefined;
-  /** If a job was given up and does not return, lets the other jobs finish and ends with the error `HUNG`. Off by default. */
+  /**
+   * If a job was given up and does not return, lets the other jobs finish and ends with the error `HUNG`. Off by default.
+   *
+   * A job that hangs only after `close` does not cause that error. A handler that blocks the event loop forever also blocks the error, so
+   * keep a health check.
+   */
   stopOnHang?: boolean | undefined;
   /** Stops the worker, which then drains. */
   signal?: AbortSignal | undefined;
 }
 
+/** The options of `Queue.subscribe`. */
 export interface SubscribeOptions extends WorkerOptions, FilterOptions {
   /** Where a new subscriber starts. By default `latest`. */
   start?: Position | undefined;

@@ -13,7 +13,14 @@ import { Starts } from "./starts";
 import { describeSubscription, type SubscribeOptions, type Subscription } from "./subscription";
 import { type TaskLink, TASKS } from "./tasks";
 
-/** It keeps the process alive until it is closed, and never stops trying to reach the brokers. */
+/**
+ * A running worker. It keeps the process alive until it is closed, and never stops trying to reach the brokers. When it reconnects, it
+ * reports its recent results, so that those jobs do not run again.
+ *
+ * Handlers run on the application's thread. The SDK keeps its streams and heartbeats in one worker thread, so a handler that blocks the
+ * event loop keeps its job. The code of that thread is embedded in the package, so bundlers need no configuration. A bundle in ES module
+ * format needs Node.js 20.16 or newer.
+ */
 export interface Worker {
   /** For health checks. */
   readonly state: WorkerState;
