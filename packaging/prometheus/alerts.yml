@@ -1,4 +1,5 @@
 # Alert rules for brokers that are scraped as the job "hqueue". They need Prometheus 2.42 or newer.
+# The table of problems in docs/status.md says what each alert means, and what to do about it.
 groups:
   - name: hqueue
     rules:
@@ -109,6 +110,8 @@ groups:
   # - They keep firing for a while, so that an alert lasts while partitions move and brokers restart.
   # - A cause comes before its effects, whose rules look it up in ALERTS and stay quiet.
   # - They name the labels that they drop or ignore. All others, such as `namespace`, stay on the alert and keep clusters apart.
+  #   If you add a label to the rules instead of the scrape targets, also add it to each `ignoring`.
+  # - The kinds `incomplete` and `other` have no series.
   - name: hqueue-problems
     interval: 15s
     rules:
@@ -122,6 +125,8 @@ groups:
             or label_replace(hqueue_subscriber_notifies, "kind", "notifies", "", "")
             or label_replace(increase(hqueue_dead_lettered_messages_total[10m]) > 0 or delta(hqueue_dead_letters[10m]) > 0,
               "kind", "new_letters", "", ""))
+      # To get one notification when many tasks fail, group by `alertname` and `queue` in Alertmanager.
+      # Dead letters that remain after the repair raise their own alert.
       - alert: HQueueTaskFailing
         expr: max without (kind, severity) (hqueue:condition{kind="task_failing", severity!="notice"})
         for: 90s

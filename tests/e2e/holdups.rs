@@ -1,6 +1,6 @@
 //! Every part that can hold messages back has a state in `status`, a metric, an alert rule and an event.
 //!
-//! `docs/alerts.md` lists the parts. Those that need a database are provoked in `tests/postgres/holdups.rs`.
+//! `tests/src/holdups.md` lists the parts. Those that need a database are provoked in `tests/postgres/holdups.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -11,7 +11,7 @@ use hqueue_tests::delayed::{now_ms, put_at};
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::holdups::{Baseline, parts};
 use hqueue_tests::message::to_put;
-use hqueue_tests::problems::assert_agreement;
+use hqueue_tests::problems::{assert_agreement, rows};
 use hqueue_tests::silent::{HangsUp, NeverReads};
 use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, Setup, wait};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
@@ -47,10 +47,10 @@ fn every_module_of_the_broker_is_classified() {
     let classified = HOLDING.iter().map(|(module, _)| *module).chain(PASSING.split(' ')).map(str::to_owned).collect();
     assert_eq!(
         modules, classified,
-        "if messages can wait in a new module, give it a kind of problem and a row in docs/alerts.md"
+        "if messages can wait in a new module, give it a kind of problem and a row in tests/src/holdups.md"
     );
     for (module, name) in HOLDING {
-        assert!(parts().iter().any(|part| part.name == name), "{module}: {name:?} is not in docs/alerts.md");
+        assert!(parts().iter().any(|part| part.name == name), "{module}: {name:?} is not in tests/src/holdups.md");
     }
 }
 
@@ -61,6 +61,22 @@ fn every_cause_is_a_documented_part() {
     let documented =
         parts().into_iter().filter_map(|part| part.metric.strip_prefix("hqueue_held_back{cause=\"")?.strip_suffix("\"}"));
     assert_eq!(causes, documented.collect());
+
+    let page = read("docs/alerts.md");
+    let (_, section) = page.split_once("\n## Messages that are held back\n").unwrap();
+    let (section, _) = section.split_once("\n## ").unwrap();
+    let mut listed: BTreeSet<&str> = section.split('`').skip(1).step_by(2).collect();
+    listed.retain(|word| !matches!(*word, "cause" | "hqueue_held_back" | "messages_held_back"));
+    assert_eq!(causes, listed, "docs/alerts.md lists the causes");
+}
+
+#[test]
+fn the_manual_has_the_status_of_every_part_beside_its_alert() {
+    for part in parts() {
+        let has_alert = |row: &str| part.alert == "none" || row.contains(&format!("`{}`", part.alert));
+        let is_documented = rows().any(|row| row.contains(&format!("`{}`", part.status)) && has_alert(row));
+        assert!(is_documented, "not in docs/status.md: {part:?}");
+    }
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Checks the four signals that `docs/alerts.md` promises for each part that can hold messages back.
+//! Checks the four signals that `holdups.md` lists for each part that can hold messages back.
 
 use std::time::Duration;
 
 use crate::alerts::assert_fires;
 use crate::{Broker, Metrics, wait, wait_for};
 
-const PAGE: &str = include_str!("../../docs/alerts.md");
+const PAGE: &str = include_str!("holdups.md");
 /// The slowest event comes from the watchdog, which runs every 30 s.
 const LIMIT: Duration = Duration::from_secs(120);
 /// Many brokers are watched at once, and each look at the status starts a process.
@@ -48,7 +48,7 @@ impl Baseline {
 
     /// Waits until the broker shows all four signals of the part with this name.
     pub fn assert_signals(&self, broker: &Broker, name: &str) {
-        let part = parts().into_iter().find(|part| part.name == name).unwrap_or_else(|| panic!("{name:?} is not documented"));
+        let part = parts().into_iter().find(|part| part.name == name).unwrap_or_else(|| panic!("{name:?} is not in holdups.md"));
         let (metric, label) = part.metric.trim_end_matches('}').split_once('{').unwrap_or((part.metric, ""));
         let event = format!("event={:?}", part.event);
         let cause = if part.event == "messages_held_back" { label } else { "" };

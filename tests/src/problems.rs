@@ -11,10 +11,16 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// Each look starts a process.
 const STEP: Duration = Duration::from_millis(500);
 
+/// The rows of the manual's table of problems, alerts and remedies.
+pub fn rows() -> impl Iterator<Item = &'static str> {
+    PAGE.lines().skip_while(|line| !line.starts_with("| Kind |")).skip(2).take_while(|line| !line.is_empty())
+}
+
 /// The documented kinds, with their severities.
 pub fn kinds() -> Vec<(&'static str, &'static str)> {
     let mut all = Vec::new();
-    for row in PAGE.lines().skip_while(|line| !line.starts_with("| Kind |")).skip(2).take_while(|line| !line.is_empty()) {
+    // A row without a kind describes an alert that has no problem.
+    for row in rows().filter(|row| !row.starts_with("| |")) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
         all.extend(cells[1].split(", ").map(|kind| (kind.trim_matches('`'), cells[2])));
     }

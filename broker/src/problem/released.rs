@@ -73,7 +73,7 @@ pub fn is_unhealthy(problem: &TProblem) -> bool {
     is_fault(problem) || matches!(Kind::of(problem), Kind::Paused | Kind::Disabled)
 }
 
-/// The label `cause`, if it holds messages back. Each has a row in the first table of `docs/alerts.md`.
+/// The label `cause`, if it holds messages back. Each is listed in `docs/alerts.md` and `tests/src/holdups.md`.
 pub fn cause(problem: &TProblem) -> Option<&'static str> {
     Some(match Kind::of(problem) {
         Kind::Held => "held",

@@ -1,4 +1,4 @@
-//! The bounded list of keys in a subscription's status.
+//! The bounded list of keys in a subscription's status. If more keys wait than fit in memory, it is chosen from those that do.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

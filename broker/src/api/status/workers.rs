@@ -1,4 +1,7 @@
 //! The workers in a subscriber's status.
+//!
+//! Slots can be taken by jobs that hang after their timeout, or by those of another broker or subscriber. A broker learns that only when
+//! the worker declines a job. Until then, `running` and `full_seconds` can be too low.
 
 use std::collections::BTreeMap;
 

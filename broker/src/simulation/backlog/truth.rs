@@ -1,4 +1,4 @@
-//! What has really happened to each job, and which figures that allows. The bounds are those of `docs/scaling.md`.
+//! What has really happened to each job, and which figures that allows. `subscription/worker/backlog/workload.rs` gives the bounds.
 
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;

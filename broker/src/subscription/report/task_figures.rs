@@ -1,4 +1,7 @@
 //! Counts jobs by task, with one lock for each result. Until it is enabled, it takes no memory and counts nothing.
+//!
+//! An attempt counts as failed if it failed, was rejected, timed out or lost its worker. Busy and deferred ones do not count, nor does an
+//! unanswered call with jobs of several tasks. The run time lasts from the push to the result, and jobs that share a call get equal parts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

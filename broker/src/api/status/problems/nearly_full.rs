@@ -1,4 +1,6 @@
 //! Gives notice before a queue reaches its size limit and rejects puts.
+//!
+//! With `--keep-unread`, it estimates the bytes since the oldest unfinished message, once that is 30 seconds old.
 
 use std::sync::Arc;
 

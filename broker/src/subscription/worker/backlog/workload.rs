@@ -1,4 +1,19 @@
 //! The ready, running and waiting parts of a lag, and the counts that they need beyond what is in memory.
+//!
+//! `docs/scaling.md` defines the parts. A message also waits while it is becoming a dead letter, or is more than `--max-span` after a
+//! waiting one. During a task's outage, the one job that each partition retries next does not wait for its end. A dead job that is being
+//! retried counts like any other. A job counts until the broker has its result, its dead letter is stored, or it expires.
+//!
+//! # Accuracy
+//!
+//! - After a restart or a failover, the lag can include finished jobs for the few seconds until the workers have reported them. It is too
+//!   low only if it is marked as partial.
+//! - After a restart, a seek or an expiry, jobs can count under the wrong task until they have been counted again. For a small backlog,
+//!   that takes up to 10 seconds. Until a backlog has been counted once, a task's figures are missing or too low.
+//! - A message is examined when a consumer could take it. Until then, one that is behind a waiting key counts as ready, and one of a paused
+//!   task may. Its age counts from its put, so a task's age is an upper bound, and can be that of an older job in the same partition.
+//! - After a restart, or when very many messages become due together, they can count as waiting until the next scrape.
+//! - For jobs that are behind another task in their key, or that wait on disk, a task's split between ready and waiting is an estimate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
