@@ -36,6 +36,7 @@ public final class Bookmark {
     return new Bookmark(queueCreatedMs, partition, next, nextMark);
   }
 
+  /** The partition in which this is a position. */
   public short getPartition() {
     return partition;
   }
@@ -51,6 +52,7 @@ public final class Bookmark {
         .putLong(id.getTimestamp()).putShort(id.getSequenceID()).putLong(mark).array();
   }
 
+  /** Restores a bookmark from the result of {@link #toBytes}. */
   public static Bookmark fromBytes(byte[] bytes) throws HQueueException {
     ByteBuffer in = ByteBuffer.wrap(bytes);
     if (bytes.length != BYTES || in.get() != FORMAT) {

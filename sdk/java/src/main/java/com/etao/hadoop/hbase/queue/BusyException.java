@@ -9,6 +9,7 @@ public class BusyException extends RuntimeException {
   /** Null if the subscription's backoff applies. */
   final Integer retryAfterMs;
 
+  /** Retries after the subscription's backoff. */
   public BusyException(String reason) {
     super(reason);
     retryAfterMs = null;

@@ -28,6 +28,7 @@ public final class Explanation {
     return text;
   }
 
+  /** The partition of the put. */
   public short getPartition() {
     return partition;
   }

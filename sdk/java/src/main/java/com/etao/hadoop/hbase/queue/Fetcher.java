@@ -15,6 +15,21 @@ import java.util.stream.IntStream;
 /**
  * Reads from positions that the application stores itself, for example in the same transaction as its results. Only one thread at a time
  * may {@link #fetch}. The other methods are thread-safe. A fetcher has no resources of its own.
+ *
+ * <pre>{@code
+ * Fetcher fetcher = orders.createFetcher(new Scan());
+ * for (Fetched fetched : fetcher.fetch(fetcher.locate("earliest"), Duration.ofSeconds(1))) {
+ *   if (fetched.hasGap() || fetched.isRecreated()) {
+ *     throw new IllegalStateException("unread messages are gone");
+ *   }
+ *   fetched.getMessages().forEach(item -> System.out.println("fetched " + item.getText()));
+ *   byte[] position = fetched.getNext().toBytes();  // Store this, and continue from Bookmark.fromBytes(position).
+ * }
+ * }</pre>
+ *
+ * <p>To let {@code hqueue status} show your lag, {@link #commit} your bookmarks, and send a {@link #heartbeat} for each of your partitions at least
+ * once a minute. If you recover by producing everything again from a bookmark, call {@link Producer#stopAtFirstFailure}, so that no message
+ * overtakes one that failed.
  */
 public final class Fetcher {
   private static final Log LOG = new Log(Fetcher.class);

@@ -47,6 +47,7 @@ public final class HQueue implements Queue {
     bufferBytes = client.bufferBytes;
   }
 
+  /** Returns a builder, to be finished with {@link HQueueBuilder#build}. */
   public static HQueueBuilder builder(String queueName) {
     return new HQueueBuilder(Objects.requireNonNull(queueName, "queueName"));
   }

@@ -14,7 +14,21 @@ import java.util.Set;
 import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
 
-/** The settings of an {@link HQueueClient} or an {@link HQueue}. Credential files are read again for each new connection. */
+/**
+ * The settings of an {@link HQueueClient} or an {@link HQueue}. Credential files are read again for each new connection.
+ *
+ * <p>A builder reads the environment only if you call {@link #fromEnvironment}, which overrides what was set before it.
+ *
+ * <pre>{@code
+ * try (Queue queue = HQueue.builder("shop-orders")
+ *     .connect("127.0.0.1:9190")
+ *     .timeout(Duration.ofSeconds(10))
+ *     .fromEnvironment()
+ *     .build()) {
+ *   System.out.println(queue.getPartitionCount() + " partitions");
+ * }
+ * }</pre>
+ */
 public final class HQueueBuilder {
   /** Brokers recognize a repeated batch for twice this long. */
   private static final Duration MAX_RETRY = Duration.ofMinutes(5);
@@ -65,13 +79,21 @@ public final class HQueueBuilder {
     }
   }
 
-  /** The brokers to try in order, as {@code [hqueue://]HOST:PORT[,HOST:PORT]}. Default: 127.0.0.1:9190. */
+  /**
+   * The brokers to try in order, as {@code [hqueue://]HOST:PORT[,HOST:PORT]}. Default: 127.0.0.1:9190.
+   *
+   * <p>A {@code zk://} address is not supported.
+   */
   public HQueueBuilder connect(String brokers) {
     connect = Objects.requireNonNull(brokers);
     return this;
   }
 
-  /** Uses TLS, with the JVM's CAs unless {@link #tlsCa} is set. */
+  /**
+   * Uses TLS, with the JVM's CAs unless {@link #tlsCa} is set.
+   *
+   * <p>Host names are always checked.
+   */
   public HQueueBuilder tls() {
     tls = true;
     return this;
@@ -103,6 +125,7 @@ public final class HQueueBuilder {
     return this;
   }
 
+  /** Like {@link #token}, with the token in this file. */
   public HQueueBuilder tokenFile(Path file) {
     tokenFile = Objects.requireNonNull(file);
     return this;
@@ -133,7 +156,11 @@ public final class HQueueBuilder {
     return Threads.millis(time);
   }
 
-  /** How much a producer holds before {@link Producer#send} blocks. Default: 32 MiB. */
+  /**
+   * How much a producer holds before {@link Producer#send} blocks. Default: 32 MiB.
+   *
+   * <p>Lower it if you have many producers, because they all fill up during an outage.
+   */
   public HQueueBuilder bufferBytes(long bytes) {
     if (bytes < 1) {
       throw new IllegalArgumentException("bufferBytes must be positive, not " + bytes);

@@ -13,7 +13,24 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
 
-/** A client for all queues of a cluster, which share its connections, listener threads and error callback. Thread-safe. */
+/**
+ * A client for all queues of a cluster, which share its connections, listener threads and error callback. Thread-safe.
+ *
+ * <pre>{@code
+ * HQueueClient shared = HQueueClient.builder()
+ *     .fromEnvironment()
+ *     .listenerThreads(32)
+ *     .onError(error -> System.err.println(error.getCode() + ": " + error.getMessage()))
+ *     .buildClient();
+ * Queue emails = shared.queue("emails");
+ * emails.createIfMissing(4, Duration.ofDays(1));
+ * HQueueSubscriber mailer = emails.subscribe(new Subscription("mailer"), message -> shared.stop("one is enough"));
+ * System.out.println(mailer.getState() + " with a lag of " + emails.getLag("mailer").getMessages());
+ * emails.put(new Message("welcome", "customer-42"));
+ * shared.run();
+ * shared.close(Duration.ofSeconds(20));
+ * }</pre>
+ */
 public final class HQueueClient implements Closeable {
   private static final Log LOG = new Log(HQueueClient.class);
 

@@ -122,6 +122,7 @@ public final class HQueueException extends IOException {
     return error;
   }
 
+  /** The broker's error code, or one of the client's, such as {@code TIMEOUT}. */
   public Code getCode() {
     return code;
   }

@@ -10,6 +10,10 @@ import java.util.concurrent.TimeUnit;
 /**
  * Receives pushes and runs the listeners. It attaches to the owner of each partition, so it needs no port, and it attaches again after
  * any failure. A started subscriber keeps the JVM running until it is stopped. Thread-safe.
+ *
+ * <p>Listeners run in parallel as far as the subscriber's ordering and {@link Subscription#setConcurrency concurrency} allow. When the broker
+ * abandons a job, the SDK interrupts the listener's thread, also on your own executor. A listener that ignores the interrupt is hung, and keeps
+ * that thread.
  */
 public final class HQueueSubscriber implements AutoCloseable {
   private static final Log LOG = new Log(HQueueSubscriber.class);
@@ -146,6 +150,9 @@ public final class HQueueSubscriber implements AutoCloseable {
   /**
    * Lets the listeners finish their current messages, waits until the brokers have stored the checkpoints, and disconnects. It gives up
    * after the subscription's drain timeout. Called from a listener, it returns without waiting.
+   *
+   * <p>No further message is started. After the timeout, the listeners on the client's threads are interrupted, and their messages are delivered
+   * again.
    *
    * @param reason for the log
    */

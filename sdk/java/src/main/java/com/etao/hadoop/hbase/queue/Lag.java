@@ -14,6 +14,7 @@ public final class Lag {
     this.exact = exact;
   }
 
+  /** How many messages the subscriber has yet to consume. See also {@link #isExact}. */
   public long getMessages() {
     return messages;
   }

@@ -26,10 +26,12 @@ public final class Message {
     this(topic.clone(), value.clone(), Collections.emptyMap(), PutOptions.ANY_PARTITION, null);
   }
 
+  /** Creates a message whose topic is text. */
   public Message(String topic, byte[] value) {
     this(topic.getBytes(UTF_8), value);
   }
 
+  /** Creates a message whose topic and value are text. */
   public Message(String topic, String value) {
     this(topic, value.getBytes(UTF_8));
   }
@@ -47,6 +49,7 @@ public final class Message {
     return withHeader(KEY_HEADER, key);
   }
 
+  /** Like {@link #withKey(byte[])}, with text. */
   public Message withKey(String key) {
     return withKey(key.getBytes(UTF_8));
   }
@@ -58,14 +61,17 @@ public final class Message {
     return new Message(topic, value, more, partition, id);
   }
 
+  /** Like {@link #withHeader(String, byte[])}, with text. */
   public Message withHeader(String name, String content) {
     return withHeader(name, content.getBytes(UTF_8));
   }
 
+  /** The topic, by which subscribers select messages. For a job, it is the task's name. */
   public byte[] getTopic() {
     return topic;
   }
 
+  /** The content of the message. */
   public byte[] getValue() {
     return value;
   }

@@ -12,6 +12,7 @@ public final class MessageID implements Comparable<MessageID> {
     this(timestamp, (short) 0);
   }
 
+  /** An id is a time in milliseconds since 1970, and a sequence number within that millisecond. */
   public MessageID(long timestamp, short sequenceID) {
     this.timestamp = timestamp;
     this.sequenceID = sequenceID;

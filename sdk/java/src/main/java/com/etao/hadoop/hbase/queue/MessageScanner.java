@@ -13,6 +13,8 @@ import org.apache.thrift.TException;
 /**
  * Reads stored messages, one partition after the other, without a subscription. After a failure it resumes after the last message, for
  * up to {@link HQueueBuilder#retryFor}; after an exception it can be called again. For one thread at a time.
+ *
+ * <p>Damaged messages are skipped, logged and {@link #getDamaged counted}. A scanner fails with {@code NOT_FOUND} if its queue is dropped.
  */
 public abstract class MessageScanner implements Closeable {
   private static final Log LOG = new Log(MessageScanner.class);

@@ -11,6 +11,12 @@ import java.util.function.LongSupplier;
  *
  * <p>Futures are completed on the client's threads, in order within a partition. A callback that blocks delays the later callbacks, so
  * use {@code thenAcceptAsync} with your executor for slow work.
+ * Such a callback also delays {@link #close}, and eventually {@link #send}.
+ *
+ * <p>Without a timeout of their own, {@code send}, {@code flush} and {@code close} fail with {@code TIMEOUT} after 100 s without progress.
+ * That time is 10 s more than the sum of {@link HQueueBuilder#retryFor} and {@link HQueueBuilder#timeout}.
+ *
+ * <p>A listener that passes messages on with {@code send} loses them in a crash, unless it waits for the future or flushes before it returns.
  */
 public final class Producer implements AutoCloseable {
   /** Stands for a timeout that the caller has not named. */

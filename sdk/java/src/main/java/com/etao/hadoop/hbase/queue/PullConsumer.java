@@ -11,6 +11,18 @@ import java.util.List;
 /**
  * Fetches a subscriber's messages at the application's pace, starting at the last commit. For one thread at a time. Two pull consumers
  * with the same name both get every message, unless their partitions differ.
+ *
+ * <p>It buffers up to about 16 MiB of messages, or more if a single one exceeds 8 MiB. Damaged messages are skipped, logged and {@link #getDamaged
+ * counted}.
+ *
+ * <pre>{@code
+ * try (PullConsumer report = orders.createPullConsumer(new Subscription("report").setStart("earliest"))) {
+ *   for (Message message; (message = report.next(Duration.ofSeconds(1))) != null; ) {
+ *     System.out.println("reporting " + message.getText());
+ *   }
+ *   report.commit();
+ * }
+ * }</pre>
  */
 public final class PullConsumer implements AutoCloseable {
   private static final Log LOG = new Log(PullConsumer.class);

@@ -9,7 +9,18 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
 
-/** The options of one put. */
+/**
+ * The options of one put.
+ *
+ * <p>This example stores a named reminder and a weekly schedule, and then cancels both:
+ *
+ * <pre>{@code
+ * Message reminder = new Message("reminder", "order 17").withKey("customer-42");
+ * orders.put(reminder, new PutOptions().setName("unpaid").setDelay(Duration.ofHours(1)));
+ * orders.put(new Message("digest", ""), new PutOptions().setName("weekly").setCron("0 9 * * MON").setTimeZone("Asia/Tokyo"));
+ * System.out.println("cancelled " + orders.cancelNamed("unpaid", "customer-42") + " " + orders.cancelNamed("weekly"));
+ * }</pre>
+ */
 public final class PutOptions {
   static final short ANY_PARTITION = -1;
   /** Zero would mean "no delay" on the wire, which the broker refuses for a name, and which starts an interval one period later. */

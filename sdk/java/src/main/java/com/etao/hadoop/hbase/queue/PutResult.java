@@ -17,6 +17,7 @@ public final class PutResult {
 
   private PutResult() {}
 
+  /** The partition of the put. */
   public short getPartition() {
     return partition;
   }

@@ -23,18 +23,22 @@ public interface Queue extends Closeable {
     return put(messages, new PutOptions());
   }
 
+  /** Like {@link #put(Message)}, into this partition. */
   default PutResult put(short partition, Message message) throws HQueueException {
     return put(message, new PutOptions().setPartition(partition));
   }
 
+  /** Stores messages together in this partition. Their keys may differ. */
   default PutResult put(short partition, List<Message> messages) throws HQueueException {
     return put(messages, new PutOptions().setPartition(partition));
   }
 
+  /** Like {@link #put(Message)}, with a partition, an idempotency key, a delay, a name or a schedule. */
   default PutResult put(Message message, PutOptions options) throws HQueueException {
     return put(Collections.singletonList(message), options);
   }
 
+  /** Like {@link #put(List)}, with options. The keys may differ if the options name a partition. */
   PutResult put(List<Message> messages, PutOptions options) throws HQueueException;
 
   /**
@@ -55,6 +59,7 @@ public interface Queue extends Closeable {
     return cancelNamed(name, key == null ? null : key.getBytes(UTF_8));
   }
 
+  /** Like {@link #cancelNamed(String, String)}, with a binary key. */
   default boolean cancelNamed(String name, byte[] key) throws HQueueException {
     throw new UnsupportedOperationException("cancelNamed");
   }
@@ -118,10 +123,13 @@ public interface Queue extends Closeable {
     throw new UnsupportedOperationException("createFetcher");
   }
 
+  /** Reads the stored messages of all partitions, one partition after the other. */
   QueueScanner getQueueScanner(Scan scan) throws HQueueException;
 
+  /** Reads the stored messages of one partition. */
   PartitionScanner getPartitionScanner(short partition, Scan scan) throws HQueueException;
 
+  /** Reads these partitions one after the other, each with its own scan. */
   CombinedPartitionScanner getCombinedPartitionScanner(Map<Short, Scan> scans) throws HQueueException;
 
   /** Asks the broker how many partitions the queue has. */

@@ -30,6 +30,7 @@ public final class Scan {
     return this;
   }
 
+  /** Like {@link #addTopic(byte[])}, with text. */
   public Scan addTopic(String topic) {
     return addTopic(topic.getBytes(UTF_8));
   }

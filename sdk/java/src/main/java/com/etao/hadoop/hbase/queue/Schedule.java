@@ -18,6 +18,7 @@ public final class Schedule {
 
   private Schedule() {}
 
+  /** The topic of the message that the schedule repeats. */
   public byte[] getTopic() {
     return topic;
   }

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.ByteArrayOutputStream;
+import java.io.File;
 import java.io.PrintStream;
 import java.net.URL;
 import java.net.URLClassLoader;
@@ -13,16 +14,21 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.api.function.ThrowingConsumer;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Compiles the examples of the manual for Java 8, and runs them. See also SpringBootTest. */
+/** Compiles the examples of the manual and of the Javadoc for Java 8, and runs them. See also SpringBootTest. */
 class ManualTest {
+  private static final Pattern CLASS = Pattern.compile("(?m)^(?:public )?class (\\w+)");
+  private static final Pattern JAVADOC_EXAMPLE = Pattern.compile("(?s)<pre>\\{@code\n(.*?)}</pre>");
+
   @RegisterExtension
   final TestBroker broker = new TestBroker();
 
@@ -31,31 +37,91 @@ class ManualTest {
         .map(block -> block.group(1)).collect(Collectors.toCollection(ArrayList::new));
   }
 
-  /** Runs the statements as one program, and then the test class. */
+  /** The examples in the Javadoc of all classes, each in a block of its own. */
+  private static String javadocExamples() throws Exception {
+    StringBuilder examples = new StringBuilder();
+    try (Stream<Path> files = Files.walk(Path.of("src/main/java"))) {
+      for (Path file : files.filter(Files::isRegularFile).sorted().collect(Collectors.toList())) {
+        Matcher example = JAVADOC_EXAMPLE.matcher(Files.readString(file));
+        while (example.find()) {
+          examples.append("{\n").append(example.group(1).replaceAll("(?m)^ *\\*", "")).append("\n}\n");
+        }
+      }
+    }
+    return examples.toString();
+  }
+
+  /** Compiles the classes of java.md, and a class {@code Manual} that runs its statements, its tests and the examples of the Javadoc. */
+  private static void compileExamples(Path directory) throws Exception {
+    List<String> blocks = blocks("java.md", "java");
+    String imports = blocks.remove(0);
+    blocks.removeIf(block -> block.startsWith("@Configuration"));
+    List<String> arguments = new ArrayList<>(List.of("--release", "8", "-Xlint:-options"));
+    StringBuilder statements = new StringBuilder();
+    for (String block : blocks) {
+      Matcher declaration = CLASS.matcher(block);
+      if (declaration.find()) {
+        arguments.add(Files.writeString(directory.resolve(declaration.group(1) + ".java"), imports + block).toString());
+      } else {
+        statements.append(block);
+      }
+    }
+    String manual = imports
+        + "import java.util.Arrays; import java.util.List; import java.util.concurrent.CountDownLatch; import java.util.stream.Stream;\n"
+        + "public class Manual {\n"
+        + "public static void statements() throws Exception {\n" + statements + "}\n"
+        + "public static void tests() throws Exception { new JobsTest().sendsAMail(); OrdersTest test = new OrdersTest();\n"
+        + "try (AutoCloseable broker = test.broker) { test.broker.start(); test.storesAnOrder(); } }\n"
+        + "public static void javadoc() throws Exception { Task<Mail> sendMail = Jobs.SEND_MAIL;\n"
+        + "try (Queue orders = new HQueue(\"shop-orders\"); Tasks tasks = Jobs.TASKS) {\n" + javadocExamples() + "} } }";
+    arguments.add(Files.writeString(directory.resolve("Manual.java"), manual).toString());
+    assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, arguments.toArray(new String[0])));
+  }
+
   @Test
   void theExamplesWork(@TempDir Path directory) throws Throwable {
-    List<String> blocks = blocks("java.md", "java");
-    Path test = Files.writeString(directory.resolve("OrdersTest.java"), blocks.remove(blocks.size() - 1));
-    String imports = blocks.remove(0);
-    Path mail = Files.writeString(directory.resolve("Mail.java"), blocks.remove(0));
-    Path signUps = Files.writeString(directory.resolve("SignUps.java"), imports + blocks.stream().filter(block -> block.startsWith("class SignUps")).findAny().get());
-    blocks.removeIf(block -> block.startsWith("@Configuration") || block.startsWith("class SignUps"));
-    Path source = Files.writeString(directory.resolve("Manual.java"), imports
-        + "public class Manual { public static void statements() throws Exception {\n" + String.join("", blocks) + "}\n"
-        + "public static void test() throws Exception { OrdersTest test = new OrdersTest();"
-        + "try (AutoCloseable broker = test.broker) { test.broker.start(); test.storesAnOrder(); } } }");
-    assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "--release", "8", "-Xlint:-options", source.toString(), test.toString(),
-        mail.toString(), signUps.toString()));
+    compileExamples(directory);
     broker.run(blocks("java.md", "sh").get(0).trim().substring("hqueue ".length()).split(" "));
     String printed = outputOf(directory, loader -> {
-      loader.loadClass("Manual").getMethod("statements").invoke(null);
-      loader.loadClass("Manual").getMethod("test").invoke(null);
+      for (String method : List.of("statements", "tests", "javadoc")) {
+        loader.loadClass("Manual").getMethod(method).invoke(null);
+      }
     });
-    for (String line : List.of("stored as ", "cancelled true true", "billing order 18, attempt 1", "reporting order 18", "found order 18",
-        "fetched order 18", "ACTIVE with a lag of 0", "the job is queued", "reminder cancelled: true", "mailing a@example.com, attempt 1",
-        "enqueued 2", "duplicate: false", "offer cancelled: true", "recorded c@example.com", "mailing d@example.com")) {
+    for (String line : List.of("stored as ", "billing order 17, attempt 1", "mailing c@example.com", "8 partitions", "cancelled true true",
+        "reporting order 18", "found order 18", "fetched order 18", "ACTIVE with a lag of 0", "reminder cancelled: true", "enqueued 2",
+        "duplicate: false", "offer cancelled: true")) {
       assertTrue(printed.contains(line), printed);
     }
+  }
+
+  @Test
+  void theWorkersRunUntilSigterm(@TempDir Path directory) throws Exception {
+    compileExamples(directory);
+    String printed = runUntil(directory, "Jobs", "mailing a@example.com");
+    assertTrue(printed.contains("the job is queued"), printed);
+    try (Queue jobs = HQueue.builder("jobs").connect(broker.getAddress()).build()) {
+      jobs.put(new Message("send-mail", "{\"to\": \"d@example.com\"}"));
+      runUntil(directory, "MailWorker", "mailing d@example.com");
+      assertEquals(0, jobs.getLag("tasks").getMessages());
+    }
+  }
+
+  /** Runs a program until it prints the text, stops it with SIGTERM, and returns all that it has printed. */
+  private String runUntil(Path directory, String program, String text) throws Exception {
+    Path log = directory.resolve(program + ".log");
+    String classPath = directory + File.pathSeparator + System.getProperty("java.class.path");
+    Process process = Fixtures.java(classPath, log, "-Dhqueue.connect=" + broker.getAddress(), program).start();
+    try {
+      Fixtures.await(() -> {
+        assertTrue(process.isAlive(), Files.readString(log));
+        return Files.readString(log).contains(text);
+      });
+      process.destroy();
+      assertEquals(143, process.waitFor());
+    } finally {
+      process.destroyForcibly();
+    }
+    return Files.readString(log);
   }
 
   @Test

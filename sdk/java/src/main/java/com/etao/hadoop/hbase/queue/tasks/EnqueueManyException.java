@@ -29,6 +29,7 @@ public final class EnqueueManyException extends IOException {
       return index;
     }
 
+    /** The job as the iterable has given it. */
     public Job getJob() {
       return job;
     }

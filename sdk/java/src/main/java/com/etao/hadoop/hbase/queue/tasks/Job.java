@@ -83,38 +83,47 @@ public final class Job {
     return key;
   }
 
+  /** See {@link JobOptions#setName}. */
   public String getName() {
     return options.name;
   }
 
+  /** See {@link JobOptions#setIfPending}. */
   public IfPending getIfPending() {
     return options.ifPending;
   }
 
+  /** See {@link JobOptions#setDelay}. */
   public Duration getDelay() {
     return options.delay;
   }
 
+  /** See {@link JobOptions#setDeliverAt}. */
   public Instant getDeliverAt() {
     return options.deliverAt;
   }
 
+  /** See {@link JobOptions#setCron}. */
   public String getCron() {
     return options.cron;
   }
 
+  /** See {@link JobOptions#setTimeZone}. */
   public String getTimeZone() {
     return options.timeZone;
   }
 
+  /** See {@link JobOptions#setEvery}. */
   public Duration getEvery() {
     return options.every;
   }
 
+  /** See {@link JobOptions#setIdempotencyKey}. */
   public String getIdempotencyKey() {
     return options.idempotencyKey;
   }
 
+  /** See {@link JobOptions#setTransaction}. */
   public Connection getTransaction() {
     return options.transaction;
   }

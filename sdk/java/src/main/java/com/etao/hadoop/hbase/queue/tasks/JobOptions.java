@@ -94,6 +94,9 @@ public final class JobOptions {
   /**
    * An enqueue that repeats this key within the queue's {@link TasksBuilder#dedupWindow window} stores nothing, and is a duplicate. It must have the
    * same task, argument and options, apart from tracing headers. The key has 1 to 255 bytes, and excludes a name, a schedule and a transaction.
+   *
+   * <p>The repeat must have the same JSON. The SDK sorts the members of such a job's objects, but not its arrays, so use a list or a sorted set
+   * instead of {@code Set.of}.
    */
   public JobOptions setIdempotencyKey(String key) {
     idempotencyKey = Limits.checkIdempotencyKey(key);
@@ -104,6 +107,9 @@ public final class JobOptions {
    * Puts the job into the outbox of this PostgreSQL connection instead of calling a broker, so that it runs only if the caller commits.
    * It excludes a name and a schedule. If the database fails, the cause of the enqueue's error is the {@code SQLException}.
    * A connection in auto-commit mode commits the job at once, and causes one warning.
+   *
+   * <p>The warning has the words {@code not in a transaction}. Turn auto-commit off, or in Spring pass
+   * {@code DataSourceUtils.getConnection(dataSource)}. The job has no receipt and no id.
    */
   public JobOptions setTransaction(Connection connection) {
     transaction = Objects.requireNonNull(connection, "connection");

@@ -1,6 +1,10 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
-/** Converts the argument of a task to and from JSON in UTF-8. It must be thread-safe. */
+/**
+ * Converts the argument of a task to and from JSON in UTF-8. It must be thread-safe.
+ *
+ * <p>The codec decides what happens to a stored job that has more or fewer arguments than its task has now.
+ */
 public interface JsonCodec {
   /** The writing half of a codec. */
   @FunctionalInterface

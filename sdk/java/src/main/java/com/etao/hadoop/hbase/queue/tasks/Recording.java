@@ -10,7 +10,15 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
-/** The enqueues and cancellations of all threads, from {@link Tasks#record} until {@link #close}. None reaches a broker. Thread-safe. */
+/**
+ * The enqueues and cancellations of all threads, from {@link Tasks#record} until {@link #close}. None reaches a broker. Thread-safe.
+ *
+ * <p>A recorded job has no receipt, and its id is a placeholder. If it repeats an idempotency key, {@link Job#isDuplicate} is true, or the enqueue
+ * fails with {@code INVALID} if its content differs.
+ *
+ * <p>After {@link Tasks#cancelJob}, the job's status is {@code skipped} with the reason {@code cancelled}. Every other status is {@code unknown}.
+ * For an id that was not recorded, {@code cancelJob} returns false.
+ */
 public final class Recording implements AutoCloseable {
   /** Starts the placeholder that a recorded job has as its id. */
   static final String ID_PREFIX = "recorded-";
@@ -25,6 +33,7 @@ public final class Recording implements AutoCloseable {
       this.key = key;
     }
 
+    /** The name that was given. */
     public String getName() {
       return name;
     }
@@ -75,6 +84,7 @@ public final class Recording implements AutoCloseable {
     return arguments;
   }
 
+  /** Every cancellation by name, in order. */
   public synchronized List<Cancellation> getCancellations() {
     return new ArrayList<>(cancellations);
   }

@@ -23,6 +23,7 @@ public final class Task<T> {
     this.policy = policy;
   }
 
+  /** The name of the task, which is the topic of its jobs. */
   public String getName() {
     return name;
   }
@@ -34,6 +35,9 @@ public final class Task<T> {
 
   /**
    * Enqueues a job, which is durable when this returns. It retries while the broker is unavailable, and stores the job at most once.
+   *
+   * <p>After a lost reply, an enqueue with a delay or an idempotency key is repeated for at most 90 s, so that it stays within the default
+   * deduplication window.
    *
    * @throws IllegalArgumentException if the argument is not written as a JSON object or would arrive changed, or the options do not fit together
    * @throws HQueueException if the broker refuses the job, or stays unavailable. See {@link HQueueException#mayHaveTakenEffect}.

@@ -13,7 +13,31 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Pattern;
 
-/** The tasks of one queue. Define them here, enqueue them with {@link Task#enqueue}, and run them with a {@link Worker}. Thread-safe. */
+/**
+ * The tasks of one queue. Define them here, enqueue them with {@link Task#enqueue}, and run them with a {@link Worker}. Thread-safe.
+ *
+ * <p>This example enqueues jobs of a task {@code sendMail} in several ways, and cancels two of them:
+ *
+ * <pre>{@code
+ * // A named job can be cancelled by its name and key.
+ * sendMail.enqueue(Mail.to("b@example.com"), new JobOptions().setKey("acme").setName("trial").setDelay(Duration.ofDays(14)));
+ * System.out.println("reminder cancelled: " + tasks.cancel("trial", "acme"));
+ *
+ * // A repeat with the same idempotency key stores nothing.
+ * Job survey = sendMail.enqueue(Mail.to("g@example.com"), new JobOptions().setIdempotencyKey("survey-17").setDelay(Duration.ofDays(3)));
+ * System.out.println("duplicate: " + survey.isDuplicate());
+ *
+ * // A bulk enqueue reads any iterable.
+ * JobOptions tomorrow = new JobOptions().setDelay(Duration.ofDays(1));
+ * Stream<Job> newsletter = Stream.of("e@example.com", "f@example.com").map(address -> sendMail.job(Mail.to(address), tomorrow));
+ * System.out.println("enqueued " + tasks.enqueueMany(newsletter::iterator));
+ *
+ * // From a list, it can also return the ids.
+ * List<Job> offers = Arrays.asList(sendMail.job(Mail.to("h@example.com"), tomorrow), sendMail.job(Mail.to("i@example.com"), tomorrow));
+ * List<String> ids = tasks.enqueueManyWithIds(offers);
+ * System.out.println("offer cancelled: " + tasks.cancelJob(ids.get(1)));
+ * }</pre>
+ */
 public final class Tasks implements Closeable {
   /** The id of a stored, a delayed or a recorded job. A timestamp in milliseconds has 13 digits, which tells an id from a name such as 2027-01-31. */
   private static final Pattern JOB_ID = Pattern.compile("\\d+-\\d{13}-\\d+|\\p{XDigit}{32}(\\.\\d+)?|" + Recording.ID_PREFIX + "\\d+");
@@ -34,6 +58,7 @@ public final class Tasks implements Closeable {
     outbox = new SqlOutbox(settings.queueName);
   }
 
+  /** Returns a builder for the tasks of this queue. The queue is created on first use if it is missing. */
   public static TasksBuilder builder(String queueName, JsonCodec codec) {
     return new TasksBuilder(queueName, codec);
   }
@@ -66,6 +91,9 @@ public final class Tasks implements Closeable {
    * Enqueues jobs from {@link Task#job} in batches, and returns their number once all are durable. It reads the iterable on this thread, holds
    * at most about 2,000 jobs, and keeps each key's order. It is not atomic. For a stream, pass {@code stream::iterator}.
    * Jobs with a name or a transaction are batched only if they come from a {@code Collection}.
+   *
+   * <p>From a {@code Collection}, up to 1,000 consecutive jobs of one transaction share a statement, and fail together. Any other iterable takes a
+   * statement for each job, because it may commit between two of them.
    *
    * @throws EnqueueManyException if a job or the iterable fails. It says which jobs are stored.
    */

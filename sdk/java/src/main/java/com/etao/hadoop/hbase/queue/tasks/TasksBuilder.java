@@ -50,14 +50,25 @@ public final class TasksBuilder {
     return this;
   }
 
-  /** How long an enqueue or a cancellation retries while the broker is unavailable. Default: 30 s. */
+  /**
+   * How long an enqueue or a cancellation retries while the broker is unavailable. Default: 30 s.
+   *
+   * <p>A try that is in progress when this time ends can add a few seconds. Choose a short time for web requests, so that they fail before their
+   * own timeout. When a broker of a cluster is killed, the enqueues for its keys pause for about 10 seconds, so with a shorter time some of them
+   * fail.
+   */
   public TasksBuilder retryFor(Duration time) {
     require(!time.isNegative(), "a negative duration: " + time);
     retryFor = time;
     return this;
   }
 
-  /** Whether to enqueue an argument even if the codec would read a number back rounded, or NaN as a string. Default: false. */
+  /**
+   * Whether to enqueue an argument even if the codec would read a number back rounded, or NaN as a string. Default: false.
+   *
+   * <p>Without this setting, such an enqueue throws {@code IllegalArgumentException}. Everything else is up to the codec. Jackson keeps large
+   * integers exact, but Gson by default reads every untyped number as a {@code double}.
+   */
   public TasksBuilder lossyArguments(boolean allowed) {
     lossyArguments = allowed;
     return this;

@@ -12,6 +12,9 @@ import java.util.Objects;
 /**
  * Runs jobs, as the subscriber {@code tasks}. Get one from {@link Tasks#worker}, give it handlers, and then call {@link #run} or
  * {@link #start}. It gets only the jobs whose task has a handler here. Thread-safe.
+ *
+ * <p>After each job, the worker restores the thread's SLF4J MDC and clears its interrupt flag. Reset your own thread-locals in the {@link #setHook
+ * hook}.
  */
 public final class Worker implements AutoCloseable {
   private final Tasks tasks;
@@ -72,6 +75,8 @@ public final class Worker implements AutoCloseable {
    * Whether the worker stops after a job hangs, which is when it still runs 1 s after it was given up. It takes jobs until those that were
    * running at the hang have ended, and then drains, without a timeout unless it is closed. {@link #run} then throws {@link HungJobException},
    * so that a supervisor can restart the process. Default: false.
+   *
+   * <p>If you have called {@link #start} instead of {@code run}, the state becomes {@link State#STOPPED}.
    */
   public Worker setExitOnHungJob(boolean exits) {
     return configure(() -> subscription.stopOnHungJob(exits ? task -> hungTask = task : null));

@@ -48,6 +48,7 @@ public final class TestBroker implements BeforeAllCallback, BeforeEachCallback, 
     return address;
   }
 
+  /** The broker's temporary data directory. */
   public Path getDataDirectory() {
     return directory.resolve("data");
   }
