@@ -114,17 +114,10 @@ impl HQueue {
 
     /// Like [`connect_with`](Self::connect_with), with TLS and a token or client certificate for every connection to a broker.
     ///
-    /// ```no_run
-    /// use hqueue::tls::{Roots, TlsConnector};
-    /// use hqueue::{ConnectOptions, Credentials, HQueue};
+    /// `hqueue auth init` writes `ca.pem`, and `hqueue auth add` prints a token. [`Credentials::reloading`] reads them again for
+    /// every new connection, so that they can be rotated without a restart.
     ///
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let connector = TlsConnector::new(Roots::from_file("ca.pem")?, None)?;
-    /// let credentials = Credentials::tls(connector).with_token(std::env::var("HQUEUE_TOKEN")?);
-    /// let hqueue = HQueue::connect_secured("broker.example:9190", ConnectOptions::default(), credentials).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
+    #[cfg_attr(doc, doc = concat!("```no_run\n", include_str!("../tests/sdk/manual/secured.rs"), "```"))]
     pub async fn connect_secured(url: &str, options: ConnectOptions, credentials: Credentials) -> Result<Self, Error> {
         let deadline = Instant::now() + options.connect_timeout;
         let brokers = Brokers::find(url, options, credentials, deadline).await?;
@@ -144,6 +137,8 @@ impl HQueue {
     /// to the [queues](Self::queue) of the returned client.
     ///
     /// The callback has a thread of its own, and may block or panic. While 1,024 errors are waiting for it, further ones are only logged.
+    ///
+    /// If `tracing` is not set up, refusals and dropped messages are written to standard error.
     #[must_use]
     pub fn on_error(self, callback: impl FnMut(BackgroundError) + Send + 'static) -> Self {
         Self { callback: ErrorCallback::start(callback), ..self }
@@ -151,6 +146,9 @@ impl HQueue {
 
     /// Runs at most `count` listeners at a time, over all [queues](Self::queue) of the returned client. This also limits the threads
     /// of [blocking listeners](crate::Listeners::blocking). Subscribers take turns, and waiting costs a message no attempt.
+    ///
+    /// Unlike [`connections`](crate::HQueueSubscriber::connections), the limit also counts jobs that were abandoned or have outlived
+    /// their connection.
     #[must_use]
     pub fn limit_listeners(self, count: NonZeroU16) -> Self {
         Self { limit: Some(Arc::new(Limit::new(count.get()))), ..self }
@@ -160,6 +158,14 @@ impl HQueue {
     /// of this client and its clones together. Keep their handles until it returns.
     ///
     /// If a background task of a subscriber dies, this stops the others and returns the error.
+    ///
+    /// The SDK installs no signal handler, and `ctrl_c()` does not cover the SIGTERM that systemd and Kubernetes send. Wait for that
+    /// with `tokio::signal::unix`.
+    ///
+    /// This service turns orders into invoices. It acknowledges an order only once its invoice is stored, so a crash can repeat an
+    /// invoice but cannot lose one.
+    ///
+    #[cfg_attr(doc, doc = concat!("```no_run\n", include_str!("../tests/sdk/manual/service.rs"), "```"))]
     pub async fn run(&self, shutdown: impl Future) -> Result<(), Error> {
         self.subscribers.run(shutdown).await
     }

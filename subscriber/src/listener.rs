@@ -37,7 +37,7 @@ use crate::trace;
 /// To answer "busy" or to reject a message permanently, use [`ConsumeError`] as the error type.
 ///
 /// An attached subscriber sends the causes of an error to the broker as its trace. They are the sources of a
-/// `Box<dyn Error + Send + Sync>`, or what any other type prints with `{:#}`, as `anyhow::Error` does.
+/// `Box<dyn Error + Send + Sync>`, or what any other type prints with `{:#}`, as `anyhow::Error` does. It sends no backtrace.
 ///
 /// Calls for different partitions run in parallel. Calls for one partition never do, unless
 /// the [ordering](crate::HQueueSubscriber::ordering) allows it. For code that blocks, use [`Listeners::blocking`].
@@ -68,25 +68,12 @@ where
 /// Consumes all the messages of a call at once, for example in one database transaction. They belong to one partition, in order, and
 /// there is at least one. Written with an `async fn`, or as a closure `|messages: &[Message]| -> Result<(), BatchError>`.
 ///
-/// ```
-/// use hqueue::{BatchError, BatchListener, ConsumeError, Listeners, Message};
-///
-/// struct Printer;
-///
-/// impl BatchListener for Printer {
-///     async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
-///         for (index, message) in messages.iter().enumerate() {
-///             let text = str::from_utf8(&message.value).map_err(|error| ConsumeError::rejected(error).at(index))?;
-///             println!("{text}");
-///         }
-///         Ok(())
-///     }
-/// }
-///
-/// let listeners = Listeners::batch(Printer);
-/// ```
-///
 /// A panic fails the whole batch.
+///
+/// An error with [`at`](ConsumeError::at) consumes the messages before that index. If your transaction was rolled back, use `.at(0)`,
+/// which consumes none. Subscribe this example with `Listeners::batch(Indexer)`:
+///
+#[cfg_attr(doc, doc = concat!("```no_run\n", include_str!("../tests/sdk/manual/batch.rs"), "```"))]
 pub trait BatchListener: Send + Sync + 'static {
     fn consume_batch(&self, messages: &[Message]) -> impl Future<Output = Result<(), BatchError>> + Send;
 }
@@ -186,6 +173,13 @@ impl Listeners {
     }
 
     /// One listener that may block. Each call gets a thread, so slow calls run in parallel and do not stall the runtime.
+    ///
+    /// Code that blocks cannot be cancelled, and neither can a set of listeners that includes this one. A long job should therefore
+    /// check its [`Delivery`] between its steps. Only an [attached](crate::HQueueSubscriber::attach) subscriber can run long jobs.
+    ///
+    /// This worker takes two jobs at a time from each broker, in any order:
+    ///
+    #[cfg_attr(doc, doc = concat!("```no_run\n", include_str!("../tests/sdk/manual/jobs.rs"), "```"))]
     pub fn blocking<E: Display + 'static>(listener: impl Fn(&Message) -> Result<(), E> + Send + Sync + 'static) -> Self {
         Self { takes_batches: false, has_threads: true, ..Self::batch(Blocking(Arc::new(listener))) }
     }

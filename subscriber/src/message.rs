@@ -13,6 +13,8 @@ use hqueue_protocol::wire::{Encoding, Kind, WireError, read_id, skip};
 ///
 /// Topic, value and header values share the buffer of the batch that they arrived in. Cloning does not copy them, but holding a
 /// message keeps that buffer (up to several MiB) alive. Copy the value if you keep it for long.
+///
+/// All fields are public, so a test can build a message and pass it to a listener without a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     pub partition: i16,

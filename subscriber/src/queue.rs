@@ -50,6 +50,7 @@ impl Queue {
         Self { hqueue, name: name.as_str().into(), partitions: Arc::default(), refreshing: Arc::default() }
     }
 
+    /// The queue's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name

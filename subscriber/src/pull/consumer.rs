@@ -36,6 +36,11 @@ pub(super) const AT_ONCE: usize = 16;
 /// position is kept in memory until the last clone is dropped: `seek` sets it, and `commit` advances it.
 ///
 /// Each fetch in flight has its own connection, so a long poll delays nothing else. Fetches are cancel-safe.
+///
+/// Every poll starts at the committed position, so it returns the same messages until you commit them. Consumers with the same name
+/// do not share the work. A second call of this function prints only new orders:
+///
+#[cfg_attr(doc, doc = concat!("```no_run\n", include_str!("../../tests/sdk/manual/pull.rs"), "```"))]
 #[derive(Clone, Debug)]
 pub struct PullConsumer {
     hqueue: HQueue,

@@ -69,6 +69,8 @@ impl ProducerOptions {
 ///
 /// Failed messages are logged, and so are those that are pending when the last clone or the runtime is dropped. Call
 /// [`close_checked`](Self::close_checked) before the process exits.
+///
+/// `std::process::exit` runs no destructors, so it loses the pending messages without a log line.
 #[derive(Clone, Debug)]
 pub struct Producer {
     queue: Queue,
@@ -153,6 +155,8 @@ impl Producer {
     /// Enqueues a message without waiting for it to be durable. Waits only while the producer's buffer is full.
     ///
     /// Cancel-safe: if the future is dropped before it completes, the message is not enqueued.
+    ///
+    /// For the message's id or error, await [`PendingPut::placed`].
     pub async fn enqueue(&self, target: Target, message: NewMessage) -> Result<PendingPut, Error> {
         let (partition, message) = match target {
             Target::Any => match message.key() {

@@ -99,6 +99,11 @@ impl CombinedPartitionScanner {
 }
 
 /// Returns the messages of a queue, partition by partition.
+///
+/// A scan moves no subscriber's position. It skips the messages that are damaged on the broker's disk, and [counts](Self::damaged)
+/// them.
+///
+#[cfg_attr(doc, doc = concat!("```no_run\n", include_str!("../../tests/sdk/manual/scan.rs"), "```"))]
 #[derive(Debug)]
 pub struct QueueScanner(CombinedPartitionScanner);
 

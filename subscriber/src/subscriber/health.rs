@@ -29,6 +29,9 @@ pub enum SubscriberState {
     Connecting,
     /// Its credentials or its subscription are not accepted, or jobs that were given up fill all of its slots. It keeps trying, but
     /// someone probably has to act.
+    ///
+    /// The slots are full while hung jobs fill [`limit_listeners`](crate::HQueue::limit_listeners), block every thread of the
+    /// runtime, or reach 64 jobs or 32 MiB.
     Refused,
     /// It is waiting for its running listeners.
     Stopping,
@@ -67,6 +70,7 @@ fn blocked_error() -> Error {
 }
 
 impl SubscriberHealth {
+    /// The current state. This calls no broker.
     #[must_use]
     pub fn state(&self) -> SubscriberState {
         let status = self.0.lock();

@@ -142,6 +142,9 @@ impl HQueueSubscriber {
     /// An attached subscriber follows the stored ordering. A listening one also keeps this ordering among the calls that it receives,
     /// and by default never overlaps the calls for one partition. If its code sets the option `concurrency-per-key` or `keyless`, it follows
     /// the stored options like an attached one.
+    ///
+    /// A listening subscriber therefore needs its ordering, `concurrency-per-key` and `keyless` in its code even if they are already
+    /// stored.
     #[must_use]
     pub fn ordering(self, order: DeliveryOrder) -> Self {
         self.option(DeliveryOrder::OPTION, order.option())

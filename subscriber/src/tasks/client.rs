@@ -18,7 +18,7 @@ const MAX_WINDOW: Duration = Duration::from_secs(24 * 3600);
 /// A date such as 2026-03-29 has the form of a job id, but its middle part is far below any time after 1973.
 const LEAST_TIMESTAMP: i64 = 100_000_000_000;
 
-/// The jobs of one queue. Clones share the connection.
+/// The jobs of one queue. Clones share the connection, and their concurrent enqueues on one runtime share writes.
 ///
 /// A missing queue is created on first use, which needs the `admin` grant.
 #[derive(Clone, Debug)]
@@ -79,6 +79,9 @@ impl Tasks {
 
     /// Sets how long an enqueue, a cancel or a status call is retried while the broker is unreachable or restarting. The default is 30 s. The last try
     /// can take 5 s longer.
+    ///
+    /// Choose a short time for web requests, so that they fail before their own timeout. When a broker of a cluster is killed, the
+    /// enqueues for its keys pause for about 10 seconds, so with a shorter time some of them fail.
     #[must_use]
     pub fn retry_for(mut self, limit: Duration) -> Self {
         self.connection.retry_for = limit;
@@ -125,6 +128,8 @@ impl Tasks {
     ///
     /// If a reply is lost and the job comes due meanwhile, the answer is unknown, and this fails. To cancel a job by its id, use
     /// [`cancel_job`](Self::cancel_job).
+    ///
+    /// It logs a warning if it finds nothing and the name looks like a job id.
     pub async fn cancel(&self, name: &str, key: Option<&str>) -> Result<bool, Error> {
         let stored_key = key_of_name(name, key);
         Naming::check_name(name, stored_key.as_bytes()).map_err(Error::Invalid)?;
@@ -153,6 +158,8 @@ impl Tasks {
     /// ever started.
     ///
     /// A scheduled job needs the `produce` grant, a due one `consume`, and a dead one that is being retried `admin`.
+    ///
+    /// A broker up to 0.1.5 cannot cancel by id, which also gives `WrongState`.
     pub async fn cancel_job(&self, job_id: &str) -> Result<bool, Error> {
         match &self.recording {
             Some(recording) => recording.cancel_job(job_id),
@@ -163,6 +170,8 @@ impl Tasks {
     /// Reports what has become of the job with this [id](Published::job_id). Any process can ask, and the `produce` grant is enough.
     ///
     /// Unlike an enqueue, it does not create a missing queue.
+    ///
+    /// A broker before 0.1.5 gives [`Error::Protocol`].
     pub async fn status(&self, job_id: &str) -> Result<JobStatus, Error> {
         match &self.recording {
             Some(recording) => Ok(recording.status(job_id)),

@@ -16,6 +16,8 @@ use crate::listener::catch_panic;
 use crate::{ConsumeError, Error, Message, MessageListener, trace};
 
 /// The result of a handler. A boxed [`ConsumeError`] defers or rejects the job, and any other error is a failure.
+///
+/// Box a `ConsumeError` with `.into()`. It is not recognized inside another error, such as an `anyhow::Error`.
 pub type TaskResult = Result<(), Box<dyn StdError + Send + Sync>>;
 
 /// A job's handler, which starts when this is awaited. See [`Worker::around`](super::Worker::around).

@@ -48,6 +48,8 @@ impl Tasks {
     /// stops at the first failure, and the earlier jobs stay stored. If the future is dropped, the current chunk may be partly stored.
     ///
     /// Named jobs are stored one by one, because the iterator may block or cancel them. [`enqueue_all`](Self::enqueue_all) is faster.
+    ///
+    #[cfg_attr(doc, doc = concat!("```no_run\n", include_str!("../../tests/sdk/manual/many.rs"), "```"))]
     pub fn enqueue_many<'a>(
         &'a self,
         jobs: impl IntoIterator<Item = NewJob, IntoIter: Send + 'a>,

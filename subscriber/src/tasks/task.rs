@@ -79,6 +79,8 @@ impl<A> Task<A> {
     ///
     /// They are in addition to the worker's [`concurrency`](super::Worker::concurrency) and to its client's
     /// [limit on listeners](crate::HQueue::limit_listeners).
+    ///
+    /// The handlers of all tasks still share the runtime's threads.
     #[must_use]
     pub const fn slots(mut self, count: u16) -> Self {
         self.policy.slots = Some(count);
@@ -87,12 +89,17 @@ impl<A> Task<A> {
 
     /// Lets JSON change the argument instead of failing the enqueue or the job. NaN and the infinities are then written as `null`, and a
     /// float or a `Value` rounds an integer beyond 64 bits.
+    ///
+    /// Without this, an enqueue refuses NaN and the infinities. An integer beyond 64 bits needs an `i128` or `u128` field, and the
+    /// job fails if one of its first 32 such integers would be rounded. In either case `Some(None)` arrives as `None`, as always with
+    /// Serde.
     #[must_use]
     pub const fn lossy_arguments(mut self) -> Self {
         self.numbers = Numbers::Lossy;
         self
     }
 
+    /// The name of the task, which is the topic of its jobs.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         self.name

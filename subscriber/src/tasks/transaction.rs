@@ -46,6 +46,13 @@ impl Tasks {
     /// A pool or a plain connection commits the job at once. That causes one warning if the type of the future shows it.
     ///
     /// This does not connect to a broker, so there is no message id. The job cannot have a name, a schedule or an idempotency key.
+    ///
+    /// With `sqlx`, pass this closure:
+    ///
+    /// `|sql, parameters| parameters.into_iter().fold(sqlx::query(sql), sqlx::query::Query::bind).execute(&mut *tx)`.
+    ///
+    /// The warning is logged if the closure directly returns the future of a `tokio_postgres::Client`, even after a manual `BEGIN`,
+    /// or that of a query on a `sqlx::Pool`. The SDK cannot see into an `async` block.
     pub async fn enqueue_in<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         job: NewJob,

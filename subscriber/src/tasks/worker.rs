@@ -21,8 +21,10 @@ use crate::subscriber::{Group, MAX_SLOTS};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
+    /// A job has hung. Its thread is still blocked, so the process should exit.
     #[error("a job was given up and has not returned; restart the process")]
     Hung,
+    /// The worker has failed, as [`Worker::run`] can.
     #[error(transparent)]
     Failed(#[from] Error),
 }
@@ -127,6 +129,8 @@ impl Worker {
     ///
     /// Await this directly in `main`, whose thread the jobs of a multi-threaded runtime cannot block. After that error, call
     /// [`std::process::exit`], because dropping the runtime would wait for the job.
+    ///
+    /// If hung jobs block all threads of the runtime, the other jobs cannot finish, and this ends after about 35 s.
     pub async fn run_supervised(self, shutdown: impl Future) -> Result<(), RunError> {
         let hung = CancellationToken::new();
         self.work(shutdown, Some(&hung)).await?;

@@ -1,20 +1,29 @@
-//! The examples of `docs/rust.md`. Each is a module here, exactly as it is printed.
+//! The examples of `docs/rust.md`, and the longer ones of the API reference. Each is a module here, exactly as it is printed.
+//!
+//! Doc comments in `src/` include the files that the page does not print.
 
 mod batch;
 mod jobs;
+mod many;
 mod produce;
-#[allow(dead_code, reason = "its `main` connects to the default port")]
+mod pull;
 mod put;
-mod read;
+mod scan;
 #[allow(dead_code, reason = "it reads files in the working directory, so it is only compiled")]
 mod secured;
 mod service;
 mod subscribe;
+#[allow(dead_code, reason = "its `main` connects to the default port")]
 mod tasks;
+mod unit;
+#[allow(dead_code, reason = "its `sigterm` would take the signal from all tests")]
+mod worker;
 
 use hqueue::tasks::Tasks;
 use hqueue::{Listeners, Position, Scan, Subscription};
 
+// On the page, these are in `main.rs`, where the other examples find them as `super`.
+use self::tasks::{Mail, SEND_MAIL, send_mail, sign_up};
 use crate::support::{Broker, consumed};
 
 #[test]
@@ -22,15 +31,12 @@ fn the_page_prints_exactly_these_examples() {
     let blocks = include_str!("../../../../docs/rust.md").split("```rust\n").skip(1);
     let printed: Vec<&str> = blocks.map(|rest| rest.split_once("```").unwrap().0).collect();
     let compiled = [
-        include_str!("put.rs"),
         include_str!("tasks.rs"),
+        include_str!("unit.rs"),
+        include_str!("worker.rs"),
+        include_str!("put.rs"),
         include_str!("produce.rs"),
         include_str!("subscribe.rs"),
-        include_str!("batch.rs"),
-        include_str!("jobs.rs"),
-        include_str!("service.rs"),
-        include_str!("read.rs"),
-        include_str!("secured.rs"),
     ];
     assert_eq!(printed, compiled);
 }
@@ -42,10 +48,10 @@ async fn the_examples_put_and_consume() {
     put::put(&client).await.unwrap();
     put::put(&client).await.unwrap();
     produce::produce(&client).await.unwrap();
-    assert_eq!(read::count_paid(&client).await, Ok(101), "the repeated payment is stored once");
+    assert_eq!(scan::count_paid(&client).await, Ok(101), "the repeated payment is stored once");
 
     let orders = client.queue("orders").unwrap();
-    read::report(&client).await.unwrap();
+    pull::report(&client).await.unwrap();
     consumed(&client, "orders", "report").await;
     subscribe::subscribe(&broker.connect().await, consumed(&client, "orders", "mailer")).await.unwrap();
     jobs::work(&broker.connect().await, consumed(&client, "orders", "encoder")).await.unwrap();
@@ -74,11 +80,11 @@ async fn the_tasks_are_enqueued_and_run() {
     let mut broker = Broker::start().await;
     let client = broker.connect().await;
     let jobs = Tasks::with_client("jobs", &client);
-    tasks::sign_up(&jobs, "acme").await.unwrap();
+    sign_up(&jobs, "acme").await.unwrap();
     let spawned = jobs.clone();
-    let newsletter = tokio::spawn(async move { tasks::send_newsletter(&spawned, &["a".to_owned(), "b".to_owned()]).await });
+    let newsletter = tokio::spawn(async move { many::send_newsletter(&spawned, &["a".to_owned(), "b".to_owned()]).await });
     assert_eq!(newsletter.await.unwrap(), Ok(2));
-    tasks::work(&jobs, "localhost".to_owned(), consumed(&client, "jobs", "tasks")).await.unwrap();
+    worker::work(&jobs, "localhost".to_owned(), consumed(&client, "jobs", "tasks")).await.unwrap();
     assert_eq!(jobs.cancel("trial", Some("acme")).await, Ok(true));
     broker.stop().await;
 }

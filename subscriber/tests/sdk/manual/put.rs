@@ -2,12 +2,6 @@ use std::time::Duration;
 
 use hqueue::{Error, HQueue, NewMessage, PublishOptions, QueueSpec, Target};
 
-#[tokio::main]
-async fn main() -> Result<(), Error> {
-    let client = HQueue::connect("hqueue://127.0.0.1:9190").await?;
-    put(&client).await
-}
-
 pub async fn put(client: &HQueue) -> Result<(), Error> {
     let spec = QueueSpec { name: "orders".into(), partitions: 4, ttl_seconds: 86_400, ..QueueSpec::default() };
     client.admin().ensure_queue(&spec).await?;
