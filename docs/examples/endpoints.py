@@ -63,19 +63,31 @@ def state(name: str, job_id: str) -> str:
     return str(call("GET", f"events/jobs/{job_id}?subscriber={name}")["state"])
 
 def retry(name: str, job_id: str) -> bool:
+    """Retries one dead event. To retry all of an endpoint's, post {"key": customer} to events/subscribers/{name}/retry-jobs."""
     return bool(call("POST", f"events/jobs/{job_id}/retry?subscriber={name}")["applied"])
 
 def attempts(name: str, only_unsuccessful: bool = False) -> list[dict[str, Any]]:
+    """Returns the newest calls to an endpoint. The statuses 429 and 503 have the outcome `busy`, and not `failed`.
+
+    If the reply has a `next_cursor`, pass it as `cursor=` to get the next page. Add `id=` with a `webhook-id` to follow one event.
+    GET events/partitions/{partition}/messages/{id} returns the event that a call carried.
+
+    While an endpoint accepts no connection, each try to connect is listed for only one of the waiting events. The others have the
+    cause in their state. A request that broke on a reused connection is listed as a failure, since the customer may have got it.
+    After a crash of the broker, the list can lack a request that the customer has received.
+    """
     outcomes = "&outcome=failed,rejected,busy" if only_unsuccessful else ""
     return list(call("GET", f"events/subscribers/{name}/attempts?limit=50{outcomes}")["attempts"])
 
 def replay_last_hour(name: str) -> None:
+    """Without `keep_waiting`, the seek would skip older events that are still undelivered."""
     call("POST", f"events/subscribers/{name}/seek", {"position": "-1h", "keep_waiting": True})
 
 def sign_with(name: str, signing_secrets: list[str]) -> None:
     call("PATCH", f"events/subscribers/{name}", {"secrets": signing_secrets})
 
 def poll_outages(handle: Callable[[str, dict[str, Any]], None]) -> None:
+    """A crash can repeat an event, which `handle` can recognize by its `id`."""
     page = call("GET", "outages/subscribers/app/messages?wait=30s")
     for message in page["messages"]:
         handle(message["topic"], json.loads(message["value"]))

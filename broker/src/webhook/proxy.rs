@@ -4,6 +4,9 @@
 //! forwards a plain request takes both the destination and the `Host` header from its URL. With the name there, it would resolve an
 //! address that nobody has checked. With the address there, a server with virtual hosts would not find the site.
 //!
+//! The destination is down if the proxy denies it (403, or Smokescreen's 407) or cannot reach it (500, 502 to 504, or a timeout). A proxy
+//! at its connection limit makes the broker close its idle tunnels. If that frees no connection, the proxy counts as not responding.
+//!
 //! This uses hyper's `CONNECT` and upgrade. The `Tunnel` of hyper-util drops the response, which shows who is at fault.
 
 use std::io;

@@ -11,6 +11,14 @@
 //! An outage is stored before it is due, and again as it lasts, so it survives restarts and failovers without a wall clock. Each broker
 //! has two tasks, so a target that is stuck does not delay the recording of outages. They sleep until a subscriber is added to their
 //! list. Neither is on the path of a delivery.
+//!
+//! `docs/webhooks.md` has the usual rules. These are the rare ones:
+//!
+//! - An outage continues if its messages become dead letters, expire or are skipped.
+//! - A message that had already failed before the latest success begins no outage, and neither does its dead letter or a `resend`. After
+//!   a pause, a restart or a move of its partition, such a message can begin one more.
+//! - An event is repeated only if an interruption of its put outlasts the target's deduplication window.
+//! - While 16 events of a subscriber are waiting, no further outage of it is announced. If it gets another target, they go there.
 
 mod census;
 mod recorder;

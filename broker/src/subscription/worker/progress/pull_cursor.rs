@@ -1,4 +1,7 @@
 //! A pull consumer's position in one partition. It shares the checkpoint with the partition's pushes.
+//!
+//! A fetch leaves out the messages that earlier pushes have finished, except while the record of waiting messages is unreadable. A commit
+//! finishes the messages up to its position. The later ones keep their attempts and due times, or stay finished.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
