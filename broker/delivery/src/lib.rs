@@ -1,11 +1,14 @@
 //! Delivery of one partition to one subscriber, as a state machine without I/O, locks or a clock. It is not a stable API.
 //!
-//! Two methods change a [`Delivery`]. [`Delivery::handle`] takes an [`Event`], which says what has happened. [`Delivery::poll`] takes a
+//! Two methods drive a [`Delivery`]. [`Delivery::handle`] takes an [`Event`], which says what has happened. [`Delivery::poll`] takes a
 //! [`Demand`], which says what the caller could do now, and returns the [`Action`] to carry out. The result of an action comes back as
 //! another event. The same inputs always give the same actions. The caller is the broker's `SubscriptionWorker`.
 //!
-//! After either, [`Delivery::next_ending`] says which messages have ended, and how. That is the only source of the broker's counts of
-//! messages and of their history.
+//! A few other methods change it too. [`Delivery::commit`] applies a pull consumer's commit, [`Delivery::bid`] prepares an offer to the
+//! subscriber's [`Shares`], and [`Delivery::cache_workload`] stores counts that only reports use.
+//!
+//! After each event and demand, [`Delivery::next_ending`] says which messages have ended, and how. That is the only source of the
+//! broker's counts of messages and of their history.
 //!
 //! A message that has been read and is not finished waits in a *lane*: a queue of ids, of which only the first can lead a call. Bodies
 //! stay in the log. Lanes that wait for long, or do not fit in memory, are stored in the *record*. The *checkpoint* is the point before
