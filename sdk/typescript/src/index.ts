@@ -11,7 +11,7 @@
  * The SDK installs no signal handler. It ignores the fake timers of test runners, whether they are installed before or after it is
  * imported, so its timeouts and retries always take real time.
  *
- * @packageDocumentation
+ * @module hqueue-sdk
  */
 
 export { Client, type ClientOptions, connect, type QueueOptions } from "./client";

@@ -1,4 +1,8 @@
-// The module `hqueue-sdk/testing`.
+/**
+ * A real broker for tests.
+ *
+ * @module hqueue-sdk/testing
+ */
 
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -24,7 +24,11 @@ public final class JobSender {
   private final Routes routes;
   private final JobPublisher publisher;
 
-  /** One try of a call that is safe to repeat. */
+  /**
+   * One try of a call that is safe to repeat.
+   *
+   * @hidden
+   */
   public interface Try<T> {
     T make(int patienceMs) throws HQueueException;
   }
