@@ -1,4 +1,4 @@
-//! The tables of `docs/batch.md` name every setting and every counter.
+//! The tables of `clients/java/mapreduce/README.md` name every setting and every counter.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,7 +24,7 @@ fn rows(document: &str) -> Vec<(String, String)> {
 
 #[test]
 fn every_setting_and_every_counter_is() {
-    let rows = rows(&read("docs/batch.md"));
+    let rows = rows(&read("clients/java/mapreduce/README.md"));
     let named =
         |is: &dyn Fn(&str) -> bool| rows.iter().map(|(name, _)| name.clone()).filter(|name| is(name)).collect::<BTreeSet<_>>();
     let source = java("HQueueConfiguration");

@@ -1,4 +1,4 @@
-//! The documents: the README, and everything in `docs/`.
+//! The documents: the README, everything in `docs/`, and the guides that stand beside their code.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,9 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("docs/outbox.md", "it needs PostgreSQL: tests/postgres/outbox/guide.rs"),
     ("docs/postgres.md", "it needs PostgreSQL: tests/postgres/manual.rs"),
 ];
+
+const BESIDE_THE_CODE: [&str; 3] =
+    ["clients/java/mapreduce/README.md", "sdk/flink/README.md", "storage/src/file_queue/README.md"];
 
 pub(crate) struct Document {
     /// As it is called in messages: `docs/README.md`.
@@ -27,6 +30,7 @@ impl Document {
 
     pub(crate) fn all() -> Vec<Self> {
         let mut names = vec!["README.md".to_owned()];
+        names.extend(BESIDE_THE_CODE.map(str::to_owned));
         for entry in fs::read_dir(root().join("docs")).unwrap() {
             let file = entry.unwrap().file_name().into_string().unwrap();
             if file.ends_with(".md") {

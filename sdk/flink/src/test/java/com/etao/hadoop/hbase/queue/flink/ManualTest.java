@@ -25,7 +25,7 @@ import org.apache.flink.table.api.bridge.java.StreamTableEnvironment;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Runs the examples of docs/flink.md. */
+/** Runs the examples of sdk/flink/README.md. */
 class ManualTest extends JobFixture {
   private static final Path ROOT = Path.of("../..");
 
@@ -33,7 +33,7 @@ class ManualTest extends JobFixture {
   Path directory;
 
   private static String manual() throws IOException {
-    return Files.readString(ROOT.resolve("docs/flink.md"));
+    return Files.readString(ROOT.resolve("sdk/flink/README.md"));
   }
 
   private static String block(String language, String beginning) throws IOException {

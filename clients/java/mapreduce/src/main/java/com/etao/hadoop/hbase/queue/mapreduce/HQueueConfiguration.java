@@ -9,7 +9,7 @@ import java.util.ArrayList;
 import java.util.List;
 import org.apache.hadoop.conf.Configuration;
 
-/** The names of the job settings. {@code docs/batch.md} describes each one. */
+/** The names of the job settings. {@code clients/java/mapreduce/README.md} describes each one. */
 public final class HQueueConfiguration {
   /** Comma-separated host:port of the brokers. If one does not respond, the next is tried. */
   public static final String CONNECT = "hqueue.connect";

@@ -19,7 +19,7 @@ import org.apache.flink.configuration.ReadableConfig;
 import org.apache.flink.table.api.ValidationException;
 import org.apache.flink.table.factories.FactoryUtil;
 
-/** The options in a table's {@code WITH} clause. docs/flink.md describes each one. */
+/** The options in a table's {@code WITH} clause. sdk/flink/README.md describes each one. */
 final class TableOptions {
   static final ConfigOption<String> CONNECT = text("connect");
   static final ConfigOption<String> QUEUE = text("queue");
