@@ -74,44 +74,87 @@ struct TMessageScan {
 
 /** Values of HQueueError.code. New codes may be added: treat an unknown one as FAILED. */
 enum TErrorCode {
-  /** A name, number, size or position in the request is invalid. Retrying will not help. */
+  /**
+   * The request has an invalid name, number, size, position or option.
+   * Retry: no. Fix the request.
+   */
   INVALID = 1,
-  /** There is no such queue, subscriber, scanner or registration. */
+  /**
+   * The queue, subscriber, scanner or registration does not exist.
+   * Retry: no. Create it, reopen the scanner or subscribe again.
+   */
   NOT_FOUND = 2,
-  /** The queue or subscriber already exists. */
+  /**
+   * The queue or subscriber already exists.
+   * Retry: no. Use it, or delete it first.
+   */
   EXISTS = 3,
-  /** The queue is disabled, or must be disabled for this command. */
+  /**
+   * The request does not fit the current state. For example, the queue is disabled, `drop` needs it disabled, `skip` finds no
+   * blocking message, or a broker is too old.
+   * Retry: no. Change the state that the message names, for example with `hqueue enable` or `hqueue disable`.
+   */
   WRONG_STATE = 4,
-  /** A size or count exceeds a limit, which the message names. */
+  /**
+   * A size or count exceeds a limit, which the message names.
+   * Retry: no. Send less per call.
+   */
   TOO_LARGE = 5,
-  /** The partition cannot be served now: its owner is down or unreachable. */
+  /**
+   * The partition is unavailable, usually because its owner is down or unreachable.
+   * Retry: yes. Retry later, or put without a partition.
+   */
   OFFLINE = 6,
-  /** The broker's disk is full, or the queue has reached its size limit; a retry may succeed. */
+  /**
+   * The broker's disk is full, or the queue has reached its `--max-bytes`.
+   * Retry: yes. Free some disk space, or raise the queue's limit.
+   */
   NO_SPACE = 7,
-  /** The broker is stopping or overloaded; a retry may succeed. */
+  /**
+   * The broker is shutting down or overloaded, or its metadata is unreachable.
+   * Retry: yes. Retry with backoff.
+   */
   BUSY = 8,
-  /** An internal failure; see the broker's log. */
+  /**
+   * An internal error.
+   * Retry: maybe. Check the broker's log.
+   */
   FAILED = 9,
-  /** The connection has no valid token or client certificate. */
+  /**
+   * The connection is plaintext, or has no valid token or client certificate.
+   * Retry: no. Use TLS and a token. Send the broker SIGHUP if the token is new.
+   */
   UNAUTHENTICATED = 10,
-  /** The caller has no grant for this request. */
+  /**
+   * The caller lacks a grant, or the id belongs to another principal.
+   * Retry: no. Add the grant that the message names.
+   */
   FORBIDDEN = 11
 }
 
 /** Values of HQueueError.reason: the cases of a code that a client handles differently. New reasons may be added: ignore unknown ones. */
 enum TErrorReason {
-  /** OFFLINE: a forwarded request reached a broker that does not own the partition. Nothing was done. */
+  /** OFFLINE: The partition is moving, so a forwarded request reached a broker that does not own it. Nothing was done. */
   NOT_OWNER = 1,
-  /** OFFLINE or BUSY: this broker has no ZooKeeper session. Another broker may be able to help. With OFFLINE, nothing was done. */
+  /**
+   * OFFLINE or BUSY: This broker is cut off from ZooKeeper or PostgreSQL. Another broker may be able to help. With OFFLINE, nothing
+   * was done.
+   */
   NO_SESSION = 2,
   /**
-   * BUSY: an earlier request for the partition is not stored, so this one was not stored either. Send both again, in order. A request
-   * for a name also gets it if partitions were added meanwhile. It has then changed nothing.
+   * BUSY: An earlier request for the partition is not stored, so this one was not stored either. Send both again, in order. A request
+   * for a name also gets it if partitions were added meanwhile, and in rare cases so does an idempotent put. It has then changed nothing.
    */
   EARLIER_FAILED = 3,
-  /** WRONG_STATE: the partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored. */
+  /**
+   * WRONG_STATE: The partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored. Upgrade it, or
+   * send a plain put.
+   */
   OWNER_TOO_OLD = 4,
-  /** OFFLINE, BUSY or FAILED: this request has certainly stored and changed nothing. It says nothing about an earlier try. */
+  /**
+   * OFFLINE, BUSY or FAILED: This put or cancellation has certainly had no effect, so it is safe to repeat. An earlier try may have
+   * had one.
+   */
   NOT_STORED = 5
 }
 

@@ -1,23 +1,38 @@
-//! `docs/errors.md` has the codes and reasons of the IDL.
+//! Generates the tables of `docs/errors.md` from the comments in the IDL.
 
-use std::collections::BTreeSet;
-use std::fs;
+use hqueue_tests::generated::check_table;
 
-use crate::document::{Document, root};
+use crate::document::Document;
+
+const PAGE: &str = "docs/errors.md";
 
 #[test]
-fn every_error_code_is_in_the_document() {
-    let idl = fs::read_to_string(root().join("idl/hqueue.thrift")).unwrap();
-    let body = |name| idl.split_once(&format!("enum {name} {{")).and_then(|(_, rest)| rest.split_once('}')).expect(name).0;
-    let codes: BTreeSet<(String, String)> = ["TErrorCode", "TErrorReason"]
-        .into_iter()
-        .flat_map(|name| body(name).lines())
-        .filter_map(|line| line.trim().trim_end_matches(',').split_once(" = "))
-        .map(|(name, code)| (name.to_owned(), code.to_owned()))
-        .collect();
-    assert!(codes.len() >= 9, "{codes:?}");
-    let rows = Document::read("docs/errors.md").rows();
-    let said: BTreeSet<(String, String)> = rows.iter().map(|row| (row[0].clone(), row[1].clone())).collect();
-    assert_eq!(said, codes, "docs/errors.md and idl/hqueue.thrift");
-    assert_eq!(rows.len(), codes.len(), "each once");
+fn the_generated_errors_are_current() {
+    let codes = members("TErrorCode").into_iter().map(|[name, number, comment]| {
+        let parts = comment.split_once(" Retry: ").and_then(|(meaning, rest)| Some((meaning, rest.split_once(". ")?)));
+        let (meaning, (retry, remedy)) = parts.unwrap_or_else(|| panic!("{name}: write `MEANING Retry: ANSWER. REMEDY`"));
+        vec![name, number, meaning.to_owned(), retry.to_owned(), remedy.to_owned()]
+    });
+    check_table(PAGE, "codes", &["name", "code", "meaning", "retry", "what to do"], codes);
+    let reasons = members("TErrorReason").into_iter().map(|[name, number, comment]| {
+        let (codes, meaning) = comment.split_once(": ").unwrap_or_else(|| panic!("{name}: write `CODE or CODE: MEANING`"));
+        let codes: Vec<String> = codes.replace(" or ", ", ").split(", ").map(|code| format!("`{code}`")).collect();
+        vec![name, number, codes.join(", "), meaning.to_owned()]
+    });
+    check_table(PAGE, "reasons", &["name", "reason", "code", "meaning"], reasons);
+}
+
+/// The name, number and comment of each member of an enum.
+fn members(name: &str) -> Vec<[String; 3]> {
+    let idl = Document::read("idl/hqueue.thrift").text;
+    let (body, _) = idl.split_once(&format!("enum {name} {{")).and_then(|(_, rest)| rest.split_once("\n}")).expect(name);
+    let member = |text: &str| {
+        let (comment, definition) = text.split_once("*/").expect("the comment ends");
+        let words: Vec<&str> = comment.split_whitespace().filter(|word| *word != "*").collect();
+        let [name, "=", number] = definition.split_whitespace().collect::<Vec<_>>()[..] else {
+            panic!("each member needs its own comment: {definition}");
+        };
+        [format!("`{name}`"), number.trim_end_matches(',').to_owned(), words.join(" ")]
+    };
+    body.split("/**").skip(1).map(member).collect()
 }

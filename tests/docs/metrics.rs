@@ -1,47 +1,57 @@
-//! `docs/metrics.md` has what brokers export: the names, the kinds and the labels.
+//! Generates the tables of `docs/metrics.md` from what brokers export. That of the outbox needs PostgreSQL, so
+//! `tests/postgres/outbox/blocked.rs` generates it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hqueue_tests::generated::check_metrics;
 use hqueue_tests::security::Security;
 use hqueue_tests::stream::Stream;
-use hqueue_tests::{Answer, Broker, Cluster, Consumer, PATIENCE, wait};
+use hqueue_tests::{Answer, Broker, Cluster, Consumer, Family, PATIENCE, wait};
 
 use crate::document::Document;
 
-/// The kind, and the labels.
-type Families = BTreeMap<String, (String, BTreeSet<String>)>;
+/// The tables that take metrics by the start of their names.
+const PREFIXES: &[(&str, &[&str])] = &[
+    ("delayed", &["delayed_"]),
+    ("tasks", &["task_", "worker_"]),
+    ("brokers", &["held_back", "partitions_", "problem", "series_", "session_", "store_"]),
+    ("clients", &["connections", "foreign_", "http_", "limit_", "protocol_", "received_", "requests", "sent_", "tls_"]),
+];
 
 #[test]
-fn every_metric_is_in_the_document() {
-    let (mut alone, mut several, mut secured) = (Families::new(), Families::new(), Families::new());
-    for row in Document::read("docs/metrics.md").rows() {
-        // Those of two say what to alert on.
-        let [name, kind, labels, meaning] = &row[..] else { continue };
-        let labels: BTreeSet<String> = labels.split(", ").filter(|label| !label.is_empty()).map(str::to_owned).collect();
-        let said = (kind.clone(), labels);
-        assert!(!meaning.is_empty(), "{name}: what does it mean?");
-        // The PostgreSQL tests check these.
-        if meaning.starts_with("With an outbox:") {
-            continue;
-        }
-        if meaning.starts_with("With security:") {
-            secured.insert(name.clone(), said);
-            continue;
-        }
-        assert!(several.insert(name.clone(), said.clone()).is_none(), "{name} stands there twice");
-        if !meaning.starts_with("In a cluster:") {
-            alone.insert(name.clone(), said);
-        }
+fn the_generated_metrics_are_current() {
+    let standalone = exported(&Broker::start());
+    let mut tables: BTreeMap<&str, Vec<&Family>> = BTreeMap::new();
+    for family in &standalone {
+        tables.entry(table_of(family)).or_default().push(family);
     }
-    assert_eq!(exported(&Broker::start()), alone, "a broker alone exports (left), docs/metrics.md says (right)");
-    secured.extend(alone);
-    assert_eq!(exported(&Security::init().broker(&["--allow-plaintext"])), secured, "a secured broker (left), the docs (right)");
-    let cluster = Cluster::start(1);
-    assert_eq!(exported(&cluster.brokers[0]), several, "a broker with ZooKeeper exports (left), docs/metrics.md says (right)");
+    let page = Document::read("docs/metrics.md").text;
+    // Three more tables hold the metrics of security, clusters and outboxes.
+    assert_eq!(page.matches("<!-- generated: ").count(), tables.len() + 3, "a table has no metrics, or is missing");
+    for (name, families) in tables {
+        check_metrics(name, families);
+    }
+    let check_additions = |name: &str, broker: &Broker| {
+        let families = exported(broker);
+        assert_eq!(standalone.difference(&families).next(), None, "missing or different with {name}");
+        check_metrics(name, families.difference(&standalone));
+    };
+    check_additions("security", &Security::init().broker(&["--allow-plaintext"]));
+    check_additions("cluster", &Cluster::start(1).brokers[0]);
 }
 
-/// Of a broker that has had something to do.
-fn exported(broker: &Broker) -> Families {
+fn table_of(family: &Family) -> &'static str {
+    let name = family.name.trim_start_matches("hqueue_");
+    match PREFIXES.iter().find(|(_, prefixes)| prefixes.iter().any(|prefix| name.starts_with(prefix))) {
+        Some((table, _)) => table,
+        None if family.labels.contains("subscriber") => "subscriptions",
+        None if family.labels.contains("queue") => "brokers",
+        None => "store",
+    }
+}
+
+/// Gives the broker some work first, because a family shows its labels only once it has a sample.
+fn exported(broker: &Broker) -> BTreeSet<Family> {
     broker.create("q", 1);
     let consumer = Consumer::start();
     broker.subscribe("q", "s", &consumer.address(), &[]);
@@ -56,26 +66,5 @@ fn exported(broker: &Broker) -> Families {
     let _worker = Stream::worker(broker, "tasks", 1, &["mail"]);
     let is_task_counter = |key: &String| key.starts_with("hqueue_task_finished_jobs_total") && key.contains("topic=");
     wait("the task has a series", PATIENCE, || broker.metrics().samples.keys().any(is_task_counter));
-    let metrics = broker.metrics();
-    let mut families = Families::new();
-    for (name, kind) in &metrics.types {
-        let (name, samples) = match kind.as_str() {
-            "counter" => (format!("{name}_total"), format!("{name}_total")),
-            "histogram" => (name.clone(), format!("{name}_bucket")),
-            _ => (name.clone(), name.clone()),
-        };
-        let mut labels = BTreeSet::new();
-        for key in metrics.samples.keys() {
-            if let Some(set) = key.strip_prefix(&samples).and_then(|rest| rest.strip_prefix('{')) {
-                labels.extend(
-                    set.trim_end_matches('}')
-                        .split(',')
-                        .filter_map(|pair| pair.split_once('='))
-                        .map(|(label, _)| label.to_owned()),
-                );
-            }
-        }
-        families.insert(name, (kind.clone(), labels));
-    }
-    families
+    broker.metrics().families()
 }

@@ -1,6 +1,6 @@
 //! What `/metrics` says, and the plain http that asks for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
@@ -11,6 +11,18 @@ pub struct Metrics {
     pub samples: BTreeMap<String, f64>,
     /// The name of each family to its type.
     pub types: BTreeMap<String, String>,
+    /// The name of each family to its help text.
+    helps: BTreeMap<String, String>,
+}
+
+/// A metric as `docs/metrics.md` describes it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Family {
+    /// The name in queries, which ends in `_total` for a counter.
+    pub name: String,
+    pub kind: String,
+    pub labels: BTreeSet<String>,
+    pub help: String,
 }
 
 impl Metrics {
@@ -26,6 +38,8 @@ impl Metrics {
                 let words: Vec<&str> = comment.splitn(3, ' ').collect();
                 if let ["TYPE", name, kind] = words[..] {
                     metrics.types.insert(name.to_owned(), kind.to_owned());
+                } else if let ["HELP", name, help] = words[..] {
+                    metrics.helps.insert(name.to_owned(), help.trim_end_matches('.').to_owned());
                 }
             } else if !line.is_empty() {
                 let (name, value) = line.rsplit_once(' ').unwrap_or_else(|| panic!("no sample: {line:?}"));
@@ -43,6 +57,21 @@ impl Metrics {
         let of_name = |key: &str| key == name || key.strip_prefix(name).is_some_and(|rest| rest.starts_with('{'));
         let wanted = |key: &&String| of_name(key) && labels.iter().all(|label| key.contains(label));
         self.samples.iter().filter(|(key, _)| wanted(key)).map(|(_, value)| value).sum()
+    }
+
+    /// All families. Only those that have a sample show their labels.
+    #[must_use]
+    pub fn families(&self) -> BTreeSet<Family> {
+        self.types.iter().map(|(name, kind)| self.family(name, kind)).collect()
+    }
+
+    fn family(&self, name: &str, kind: &str) -> Family {
+        let help = self.helps[name].clone();
+        let name = if kind == "counter" { format!("{name}_total") } else { name.to_owned() };
+        let prefix = if kind == "histogram" { format!("{name}_bucket{{") } else { format!("{name}{{") };
+        let sets = self.samples.keys().filter_map(|key| key.strip_prefix(&prefix));
+        let pairs = sets.flat_map(|set| set.split("\",")).filter_map(|pair| pair.split_once('='));
+        Family { name, kind: kind.to_owned(), labels: pairs.map(|(label, _)| label.to_owned()).collect(), help }
     }
 }
 

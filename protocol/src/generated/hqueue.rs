@@ -30,27 +30,39 @@ use thrift::server::TProcessor;
 pub struct TErrorCode(pub i32);
 
 impl TErrorCode {
-  /// A name, number, size or position in the request is invalid. Retrying will not help.
+  /// The request has an invalid name, number, size, position or option.
+  /// Retry: no. Fix the request.
   pub const INVALID: TErrorCode = TErrorCode(1);
-  /// There is no such queue, subscriber, scanner or registration.
+  /// The queue, subscriber, scanner or registration does not exist.
+  /// Retry: no. Create it, reopen the scanner or subscribe again.
   pub const NOT_FOUND: TErrorCode = TErrorCode(2);
   /// The queue or subscriber already exists.
+  /// Retry: no. Use it, or delete it first.
   pub const EXISTS: TErrorCode = TErrorCode(3);
-  /// The queue is disabled, or must be disabled for this command.
+  /// The request does not fit the current state. For example, the queue is disabled, `drop` needs it disabled, `skip` finds no
+  /// blocking message, or a broker is too old.
+  /// Retry: no. Change the state that the message names, for example with `hqueue enable` or `hqueue disable`.
   pub const WRONG_STATE: TErrorCode = TErrorCode(4);
   /// A size or count exceeds a limit, which the message names.
+  /// Retry: no. Send less per call.
   pub const TOO_LARGE: TErrorCode = TErrorCode(5);
-  /// The partition cannot be served now: its owner is down or unreachable.
+  /// The partition is unavailable, usually because its owner is down or unreachable.
+  /// Retry: yes. Retry later, or put without a partition.
   pub const OFFLINE: TErrorCode = TErrorCode(6);
-  /// The broker's disk is full, or the queue has reached its size limit; a retry may succeed.
+  /// The broker's disk is full, or the queue has reached its `--max-bytes`.
+  /// Retry: yes. Free some disk space, or raise the queue's limit.
   pub const NO_SPACE: TErrorCode = TErrorCode(7);
-  /// The broker is stopping or overloaded; a retry may succeed.
+  /// The broker is shutting down or overloaded, or its metadata is unreachable.
+  /// Retry: yes. Retry with backoff.
   pub const BUSY: TErrorCode = TErrorCode(8);
-  /// An internal failure; see the broker's log.
+  /// An internal error.
+  /// Retry: maybe. Check the broker's log.
   pub const FAILED: TErrorCode = TErrorCode(9);
-  /// The connection has no valid token or client certificate.
+  /// The connection is plaintext, or has no valid token or client certificate.
+  /// Retry: no. Use TLS and a token. Send the broker SIGHUP if the token is new.
   pub const UNAUTHENTICATED: TErrorCode = TErrorCode(10);
-  /// The caller has no grant for this request.
+  /// The caller lacks a grant, or the id belongs to another principal.
+  /// Retry: no. Add the grant that the message names.
   pub const FORBIDDEN: TErrorCode = TErrorCode(11);
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::INVALID,
@@ -120,16 +132,19 @@ impl From<&TErrorCode> for i32 {
 pub struct TErrorReason(pub i32);
 
 impl TErrorReason {
-  /// OFFLINE: a forwarded request reached a broker that does not own the partition. Nothing was done.
+  /// OFFLINE: The partition is moving, so a forwarded request reached a broker that does not own it. Nothing was done.
   pub const NOT_OWNER: TErrorReason = TErrorReason(1);
-  /// OFFLINE or BUSY: this broker has no ZooKeeper session. Another broker may be able to help. With OFFLINE, nothing was done.
+  /// OFFLINE or BUSY: This broker is cut off from ZooKeeper or PostgreSQL. Another broker may be able to help. With OFFLINE, nothing
+  /// was done.
   pub const NO_SESSION: TErrorReason = TErrorReason(2);
-  /// BUSY: an earlier request for the partition is not stored, so this one was not stored either. Send both again, in order. A request
-  /// for a name also gets it if partitions were added meanwhile. It has then changed nothing.
+  /// BUSY: An earlier request for the partition is not stored, so this one was not stored either. Send both again, in order. A request
+  /// for a name also gets it if partitions were added meanwhile, and in rare cases so does an idempotent put. It has then changed nothing.
   pub const EARLIER_FAILED: TErrorReason = TErrorReason(3);
-  /// WRONG_STATE: the partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored.
+  /// WRONG_STATE: The partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored. Upgrade it, or
+  /// send a plain put.
   pub const OWNER_TOO_OLD: TErrorReason = TErrorReason(4);
-  /// OFFLINE, BUSY or FAILED: this request has certainly stored and changed nothing. It says nothing about an earlier try.
+  /// OFFLINE, BUSY or FAILED: This put or cancellation has certainly had no effect, so it is safe to repeat. An earlier try may have
+  /// had one.
   pub const NOT_STORED: TErrorReason = TErrorReason(5);
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NOT_OWNER,

@@ -1,5 +1,6 @@
 //! Rows that cannot be stored now, or ever.
 
+use hqueue_tests::generated::check_metrics;
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::security::{Security, reload};
 use hqueue_tests::{Broker, PATIENCE, run, wait};
@@ -28,9 +29,8 @@ fn a_missing_disabled_or_full_queue_holds_up_only_its_own_rows() {
         oldest["queue"] == "missing" && oldest["waiting"] == 3000 && oldest["oldest_seconds"].as_f64() > Some(0.0),
         "{oldest}"
     );
-    let (page, metrics) = (include_str!("../../../docs/metrics.md"), broker.metrics());
-    let exported: Vec<_> = metrics.types.keys().filter(|name| name.starts_with("hqueue_outbox")).collect();
-    assert!(exported.iter().all(|name| page.contains(*name)) && exported.len() == page.matches("With an outbox:").count());
+    // Every metric of the outbox has a sample now.
+    check_metrics("outbox", broker.metrics().families().iter().filter(|family| family.name.starts_with("hqueue_outbox")));
 
     broker.create("missing", 2);
     broker.run(&["enable", "disabled"]).text();

@@ -17,9 +17,10 @@ pub(super) struct DeadLetterMetrics {
 impl DeadLetterMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
-        registry.register("dead_letters", "Dead letters waiting to be redriven or dropped", metrics.stored.clone());
-        registry.register("dead_letters_expired", "Dead letters that expired", metrics.expired.clone());
-        let help = "When the oldest dead letter expires, as a Unix time";
+        registry.register("dead_letters", "Dead letters waiting to be retried, redriven or dropped", metrics.stored.clone());
+        let help = "Dead letters that expired while this broker owned them";
+        registry.register("dead_letters_expired", help, metrics.expired.clone());
+        let help = "Unix time at which the oldest dead letter expires";
         registry.register("dead_letter_expiry_timestamp_seconds", help, metrics.next_expiry.clone());
         metrics
     }

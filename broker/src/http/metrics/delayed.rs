@@ -21,10 +21,12 @@ pub(super) struct DelayedMetrics {
 impl DelayedMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
-        registry.register("delayed_messages", "Delayed messages that are pending", metrics.messages.clone());
-        registry.register("delayed_bytes", "Bytes of pending delayed messages", metrics.bytes.clone());
-        registry.register("delayed_overdue_seconds", "How long the next release is overdue", metrics.overdue.clone());
-        registry.register("delayed_blocked", "1 if an error keeps delayed messages from being released", metrics.blocked.clone());
+        let help = "Delayed messages that have not entered their partitions yet";
+        registry.register("delayed_messages", help, metrics.messages.clone());
+        registry.register("delayed_bytes", "Stored size of pending delayed messages", metrics.bytes.clone());
+        registry.register("delayed_overdue_seconds", "How long the next release is overdue, or 0", metrics.overdue.clone());
+        let help = "1 if an error prevents the release of delayed messages. `hqueue status` gives the reason";
+        registry.register("delayed_blocked", help, metrics.blocked.clone());
         registry.register(
             "delayed_released_messages",
             "Delayed messages that entered their partitions",
@@ -32,7 +34,7 @@ impl DelayedMetrics {
         );
         registry.register(
             "delayed_cancelled_messages",
-            "Delayed messages that were cancelled or replaced",
+            "Delayed messages that were cancelled, or replaced by name",
             metrics.cancelled.clone(),
         );
         metrics

@@ -1,4 +1,6 @@
 //! Prometheus metrics, collected at each scrape.
+//!
+//! `tests/docs/metrics.rs` copies the help texts to `docs/metrics.md`. The encoder does not escape them, so use no `"` or `\` in one.
 
 mod cluster;
 mod dead_letters;
@@ -123,20 +125,21 @@ impl MetricsSource {
 
     fn store_metrics(&self, registry: &mut Registry) {
         let counters = self.broker.store.counters();
-        count(registry, "appended_messages", "Messages committed", counters.appended_messages);
-        count(registry, "appended_bytes", "Bytes of messages committed, as stored", counters.appended_bytes);
-        count(registry, "commits", "Groups of puts written", counters.commits);
+        count(registry, "appended_messages", "Committed messages, including dead letters", counters.appended_messages);
+        count(registry, "appended_bytes", "Stored size of committed messages", counters.appended_bytes);
+        count(registry, "commits", "Group commits, whose puts share a sync", counters.commits);
         count(registry, "syncs", "Sync calls", counters.syncs);
         count(registry, "sync_microseconds", "Time spent in sync calls", counters.sync_micros);
-        count(registry, "disk_reads", "Reads of messages that went to a file", counters.disk_reads);
-        count(registry, "disk_read_bytes", "Bytes read from segment files", counters.disk_read_bytes);
+        count(registry, "disk_reads", "Reads that missed the caches and went to a file", counters.disk_reads);
+        count(registry, "disk_read_bytes", "Bytes of the reads that went to a file", counters.disk_read_bytes);
         count(registry, "damaged_blocks", "Blocks that were found damaged and skipped", counters.damaged_blocks);
         count(registry, "expired_messages", "Messages removed because of their age", counters.expired_messages);
-        let help = "Messages removed to make room for newer ones";
+        let help = "Messages removed to make room, with `--when-full drop_oldest`";
         count(registry, "dropped_messages", help, counters.dropped_messages);
         let is_reachable = self.broker.store.outage().is_none();
         level(registry, "store_reachable", "0 while this broker cannot reach its message store", is_reachable.into());
-        level(registry, "tail_cache_bytes", "Recent messages in memory", counters.tail_cache_bytes);
+        let help = "Bytes in the cache of recent messages, limited by `--tail-cache-bytes`";
+        level(registry, "tail_cache_bytes", help, counters.tail_cache_bytes);
         registry.register_collector(Box::new(SyncTime(counters)));
     }
 
@@ -151,7 +154,8 @@ impl MetricsSource {
             budget.get_or_create(&[("pool", usage.pool)]).inc_by(to_i64(usage.capacity));
         }
         registry.register("memory_used_bytes", "Memory reserved from each pool", used);
-        registry.register("memory_budget_bytes", "The most memory that each pool can take", budget);
+        let help = "The most that the budgets of each pool can take. `shared` is the memory that the others borrow from";
+        registry.register("memory_budget_bytes", help, budget);
         let rejections = Count::default();
         for (limit, total) in Limit::totals() {
             rejections.get_or_create(&[("limit", limit)]).inc_by(total);
@@ -161,13 +165,14 @@ impl MetricsSource {
 
     fn server_metrics(&self, registry: &mut Registry) {
         let counters = &self.server;
-        level(registry, "connections", "Open client connections", counters.open_connections());
+        level(registry, "connections", "Open connections from clients and other brokers", counters.open_connections());
         count(registry, "connections_accepted", "Connections accepted", counters.accepted_connections());
-        count(registry, "connections_refused", "Connections closed because too many were open", counters.refused_connections());
+        let help = "Connections closed at once because 10,000 were open";
+        count(registry, "connections_refused", help, counters.refused_connections());
         count(
             registry,
             "connections_expired",
-            "Connections closed because a deadline had passed",
+            "Connections that were idle for 10 minutes, or stalled during a call",
             counters.expired_connections(),
         );
         count(registry, "requests", "Client requests", counters.requests());
@@ -182,9 +187,10 @@ impl MetricsSource {
         count(
             registry,
             "foreign_connections",
-            "Connections closed because the peer did not speak Thrift",
+            "Connections closed because the peer used another protocol, such as HTTP or TLS",
             counters.foreign_peers(),
         );
-        count(registry, "tls_handshake_failures", "Failed TLS handshakes on the Thrift port", counters.failed_handshakes());
+        let help = "Failed TLS handshakes on the Thrift port, including plaintext where TLS is required";
+        count(registry, "tls_handshake_failures", help, counters.failed_handshakes());
     }
 }

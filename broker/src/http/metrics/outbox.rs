@@ -38,8 +38,9 @@ pub(super) fn outbox_metrics(registry: &mut Registry, outboxes: &OutboxReports) 
     registry.register("outbox_relayed_rows", "Rows that were stored and deleted", relayed);
     registry.register("outbox_waiting_rows", "Committed rows that are not stored yet", waiting);
     registry.register("outbox_oldest_seconds", "The age of the oldest waiting row", oldest);
-    registry.register("outbox_blocked", "1 if an error keeps the rows waiting", blocked);
-    registry.register("outbox_failed_rows", "Rows in the table of failures", failed);
+    let help = "1 while rows wait because their queue is `missing`, `disabled`, `full`, `forbidden` or `unavailable`";
+    registry.register("outbox_blocked", help, blocked);
+    registry.register("outbox_failed_rows", "Rows in `hqueue_outbox.failed`", failed);
 }
 
 const fn cause(code: i32) -> &'static str {

@@ -17,8 +17,12 @@ pub(super) struct ProblemMetrics {
 impl ProblemMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
-        registry.register("problem", "1 for each problem that the status lists", metrics.problems.clone());
-        registry.register("held_back", "1 while messages are held back for this cause", metrics.held_back.clone());
+        let help = "1 for each problem that this broker sees. Several brokers can report the same one. \
+            The database and the data directory are inspected every 5 minutes";
+        registry.register("problem", help, metrics.problems.clone());
+        let help = "1 while messages are held back for this cause. `subscriber` is empty if that affects a whole queue, \
+            and `queue` is empty too if it affects the whole broker";
+        registry.register("held_back", help, metrics.held_back.clone());
         metrics
     }
 
@@ -49,7 +53,7 @@ pub(super) fn notify_metrics(registry: &mut Registry, broker: &Context) {
             notifies.get_or_create(&SubscriptionLabels::new(&reporter.queue, &reporter.name)).set(1);
         }
     }
-    registry.register("subscriber_notifies", "1 for each subscriber that has --notify", notifies);
+    registry.register("subscriber_notifies", "1 for each subscriber that has `--notify`", notifies);
 }
 
 pub(super) fn loss_metrics(registry: &mut Registry, broker: &Context) {

@@ -39,9 +39,10 @@ impl QueueMetrics {
         registry.register("put_bytes", "Bytes put and acknowledged, as stored", metrics.put_bytes.clone());
         registry.register("puts_refused", "Puts that were refused or failed", metrics.refused.clone());
         registry.register("puts_duplicate", "Repeated puts that stored nothing", metrics.duplicates.clone());
-        registry.register("statuses_computed", "Statuses of subscribers that were computed", metrics.statuses.clone());
+        let help = "Statuses of subscribers that were computed, other than for scrapes";
+        registry.register("statuses_computed", help, metrics.statuses.clone());
         registry.register("log_failed", "1 while the queue's log cannot be written", metrics.log_failed.clone());
-        registry.register("disk_bytes", "Size of the queue's files", metrics.disk_bytes.clone());
+        registry.register("disk_bytes", "Size of the queue's files (log store only)", metrics.disk_bytes.clone());
         let help = "Timestamp of the last committed id, in milliseconds since 1970 UTC";
         registry.register("committed_timestamp_milliseconds", help, metrics.committed.clone());
         metrics

@@ -30,6 +30,6 @@ impl ResponseCounters {
         for (status, counter) in [("2xx", &self.successes), ("4xx", &self.client_errors), ("5xx", &self.server_errors)] {
             responses.get_or_create(&[("status", status)]).inc_by(counter.load(Relaxed));
         }
-        registry.register("http_responses", "Responses of the HTTP API and the console", responses);
+        registry.register("http_responses", "Responses of the HTTP API and the console: `2xx`, `4xx` or `5xx`", responses);
     }
 }

@@ -15,14 +15,15 @@ pub(super) fn security_metrics(registry: &mut Registry, access: &AccessControl) 
     for expiry in security.expiries() {
         expiries.get_or_create(&vec![("file", expiry.file)]).set(expiry.unix_seconds);
     }
-    registry.register_with_unit("certificate_expiry_timestamp", "The earliest expiry in the file", Unit::Seconds, expiries);
+    let help = "The earliest expiry in `broker.pem` and in `ca.pem`, as Unix time";
+    registry.register_with_unit("certificate_expiry_timestamp", help, Unit::Seconds, expiries);
     level(registry, "security_reload_failed", "1 if the last reload failed", u64::from(security.reload_failed()));
     let counters = access.counters();
     for (name, help, counter) in [
         ("unauthenticated_requests", "Requests without valid credentials", &counters.unauthenticated),
         ("forbidden_requests", "Requests without the required grant", &counters.forbidden),
         ("audit_lines_suppressed", "Audit lines omitted by the rate limit", &counters.suppressed),
-        ("plaintext_connections", "Thrift connections accepted because of --allow-plaintext", &counters.plaintext_connections),
+        ("plaintext_connections", "Thrift connections accepted because of `--allow-plaintext`", &counters.plaintext_connections),
     ] {
         count(registry, name, help, counter.load(Relaxed));
     }

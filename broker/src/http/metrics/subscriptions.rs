@@ -50,19 +50,23 @@ impl SubscriptionMetrics {
     pub(super) fn register(registry: &mut Registry, problems: ProblemMetrics) -> Self {
         let metrics = Self { problems, ..Self::default() };
         registry.register("lag_messages", "Matching messages not yet consumed", metrics.lag.clone());
-        registry.register_with_unit("lag", "Age of the oldest unconsumed message", Unit::Seconds, metrics.lag_seconds.clone());
-        registry.register("in_flight_messages", "Messages in calls in flight", metrics.in_flight.clone());
+        let help = "Age of the oldest unconsumed message, leaving out the jobs that workers are running for the first time";
+        registry.register_with_unit("lag", help, Unit::Seconds, metrics.lag_seconds.clone());
+        registry.register("in_flight_messages", "Messages sent and not yet acknowledged", metrics.in_flight.clone());
         metrics.workload.register(registry);
-        registry.register("delivered_messages", "Messages that the subscriber consumed", metrics.delivered.clone());
-        registry.register("reread_messages", "Messages that were read from the log again", metrics.reread.clone());
-        registry.register("expired_unread_messages", "Messages that expired before they were consumed", metrics.expired.clone());
-        let help = "Messages that could not be delivered since their bytes are damaged";
+        let help = "Messages that the subscriber acknowledged or committed";
+        registry.register("delivered_messages", help, metrics.delivered.clone());
+        let help = "Messages that were read again, because they or their neighbours in the log had to wait";
+        registry.register("reread_messages", help, metrics.reread.clone());
+        let help = "Messages that expired before they were consumed. With a filter, it can include messages that do not match";
+        registry.register("expired_unread_messages", help, metrics.expired.clone());
+        let help = "Damaged messages that were skipped";
         registry.register("damaged_unread_messages", help, metrics.damaged.clone());
         registry.register("dead_lettered_messages", "Messages that became dead letters", metrics.dead_lettered.clone());
         let help = "1 for the subscription's current state";
         registry.register("subscription_state", help, metrics.states.clone());
-        registry.register("calls", "Calls to the subscriber by result", metrics.calls.clone());
-        registry.register("call_microseconds", "Duration of answered calls", metrics.call_time.clone());
+        registry.register("calls", "Calls to the subscriber by result: `consumed`, `failed` or `busy`", metrics.calls.clone());
+        registry.register("call_microseconds", "Total duration of answered calls", metrics.call_time.clone());
         let help = "Unix time of the last failed call, or 0 if none failed";
         registry.register("last_error_timestamp_seconds", help, metrics.last_error.clone());
         metrics

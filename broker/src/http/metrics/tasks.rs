@@ -22,10 +22,14 @@ impl TaskMetrics {
         registry.register("task_finished_jobs", "Jobs that were acknowledged without a failure", metrics.finished.clone());
         registry.register("task_failed_attempts", "Attempts that failed or timed out", metrics.failed.clone());
         registry.register("task_dead_jobs", "Jobs that became dead letters", metrics.dead.clone());
-        registry.register("task_skipped_jobs", "Jobs that their task's policy has skipped", metrics.skipped.clone());
-        registry.register("task_run_microseconds", "The time that all attempts ran", metrics.run_time.clone());
-        registry.register("worker_slots", "The slots of the attached workers", metrics.slots.clone());
-        registry.register("worker_used_slots", "The slots that this broker knows to be in use", metrics.used_slots.clone());
+        let help = "Jobs that were skipped because of the task's `expires` or `missed`";
+        registry.register("task_skipped_jobs", help, metrics.skipped.clone());
+        registry.register("task_run_microseconds", "Total duration of the attempts that have ended", metrics.run_time.clone());
+        let help = "Slots of the attached workers. Brokers share them, so take the maximum over brokers";
+        registry.register("worker_slots", help, metrics.slots.clone());
+        let help = "Slots with this broker's jobs, and all slots of a worker that has no free one. \
+            The sum over brokers can exceed the number of slots";
+        registry.register("worker_used_slots", help, metrics.used_slots.clone());
         metrics
     }
 

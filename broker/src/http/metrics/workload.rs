@@ -34,12 +34,15 @@ impl<L: Clone + Eq + Hash> Gauges<L> {
 impl WorkloadMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         let Gauges { ready, running, waiting, age } = &self.subscribers;
-        registry.register("ready_messages", "Messages that wait only for a consumer or their turn", ready.clone());
-        registry.register("running_messages", "Unfinished messages in calls", running.clone());
-        registry.register("waiting_messages", "Messages that wait for a time or an operator", waiting.clone());
+        let help = "The part of the lag that is due, and waits only for a consumer or its turn";
+        registry.register("ready_messages", help, ready.clone());
+        let help = "The part of the lag that is in calls. Unlike `hqueue_in_flight_messages`, \
+            it leaves out redrives and calls from before a seek";
+        registry.register("running_messages", help, running.clone());
+        registry.register("waiting_messages", "The part of the lag that waits for a time or an operator", waiting.clone());
         registry.register_with_unit("ready_age", "How long the oldest ready message has been due", Unit::Seconds, age.clone());
         let Gauges { ready, running, waiting, age } = &self.tasks;
-        registry.register("task_ready_jobs", "Jobs that wait only for a worker or their turn", ready.clone());
+        registry.register("task_ready_jobs", "Jobs that are due, and wait only for a worker or their turn", ready.clone());
         registry.register("task_running_jobs", "Unfinished jobs in calls", running.clone());
         registry.register("task_waiting_jobs", "Jobs that wait for a time or an operator", waiting.clone());
         registry.register_with_unit("task_ready_age", "How long the oldest ready job has been due", Unit::Seconds, age.clone());
