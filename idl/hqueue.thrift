@@ -770,7 +770,7 @@ service HQueueService {
   string compareSchedule(1: Text queueName, 2: string name, 3: Text key, 4: string cron, 5: string timeZone, 6: i64 everyMs)
     throws (1: HQueueError error),
   /**
-   * What has become of a job for one subscriber. An empty subscriber selects the one with which the job has got least far, among those that
+   * What has become of a job for one subscriber. An empty subscriber selects the one that is furthest from finishing the job, among those that
    * want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
    * INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
    */

@@ -194,7 +194,7 @@ impl Queue {
 
     /// Reports what has become of a message, by its [job id](Published::job_id). The `produce` grant is enough.
     ///
-    /// Without a subscriber, it reports on the one with which the message has got least far, among those that want it. While the
+    /// Without a subscriber, it reports on the one that is furthest from finishing the message, among those that want it. While the
     /// partition is offline, the error is retryable.
     pub async fn status(&self, job_id: &str, subscriber: Option<&str>) -> Result<JobStatus, Error> {
         self.hqueue.admin().call_job_status(self.name(), job_id, subscriber).await.map(JobStatus::from)

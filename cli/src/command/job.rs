@@ -28,7 +28,7 @@ pub(crate) struct Job {
     id: Option<MessageId>,
     /// Report on this subscriber.
     ///
-    /// By default, it is the one with which the job has got least far, among those that want it. --name means the same.
+    /// By default, it is the one that is furthest from finishing the job, among those that want it. --name means the same.
     #[arg(long, alias = "name", value_name = "NAME", value_parser = values::subscriber)]
     subscriber: Option<String>,
     #[command(flatten)]

@@ -3490,7 +3490,7 @@ export interface operations {
             query: {
                 /** @description A job id. Repeat it for up to 100 jobs. */
                 id: string[];
-                /** @description The default is the subscriber with which each job has got least far. */
+                /** @description The default is the subscriber that is furthest from finishing each job. */
                 subscriber?: string;
             };
             header?: never;
@@ -3523,7 +3523,7 @@ export interface operations {
     get_job_status: {
         parameters: {
             query?: {
-                /** @description The default is the subscriber with which the job has got least far. */
+                /** @description The default is the subscriber that is furthest from finishing the job. */
                 subscriber?: string;
             };
             header?: never;

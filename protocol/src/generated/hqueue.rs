@@ -13674,7 +13674,7 @@ pub trait THQueueServiceSyncClient {
   /// Compares a rule with that of the pending put with this name and key, regardless of spelling. Returns a description of the stored rule
   /// if it differs, and otherwise an empty string. Empty and zero arguments count as absent. Brokers up to 0.1.5 do not have this method.
   fn compare_schedule(&mut self, queue_name: Text, name: String, key: Text, cron: String, time_zone: String, every_ms: i64) -> thrift::Result<String>;
-  /// What has become of a job for one subscriber. An empty subscriber selects the one with which the job has got least far, among those that
+  /// What has become of a job for one subscriber. An empty subscriber selects the one that is furthest from finishing the job, among those that
   /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
   /// INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
   fn get_job_status(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus>;
@@ -14800,7 +14800,7 @@ pub trait HQueueServiceSyncHandler {
   /// Compares a rule with that of the pending put with this name and key, regardless of spelling. Returns a description of the stored rule
   /// if it differs, and otherwise an empty string. Empty and zero arguments count as absent. Brokers up to 0.1.5 do not have this method.
   fn handle_compare_schedule(&self, queue_name: Text, name: String, key: Text, cron: String, time_zone: String, every_ms: i64) -> thrift::Result<String>;
-  /// What has become of a job for one subscriber. An empty subscriber selects the one with which the job has got least far, among those that
+  /// What has become of a job for one subscriber. An empty subscriber selects the one that is furthest from finishing the job, among those that
   /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
   /// INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
   fn handle_get_job_status(&self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus>;

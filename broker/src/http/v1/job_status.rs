@@ -32,7 +32,7 @@ routes! {
 #[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct StatusQuery {
-    /// The default is the subscriber with which the job has got least far.
+    /// The default is the subscriber that is furthest from finishing the job.
     subscriber: Option<String>,
 }
 
@@ -58,7 +58,7 @@ async fn get_job_status(
 struct StatusesQuery {
     /// A job id. Repeat it for up to 100 jobs.
     id: Vec<String>,
-    /// The default is the subscriber with which each job has got least far.
+    /// The default is the subscriber that is furthest from finishing each job.
     subscriber: Option<String>,
 }
 

@@ -83,7 +83,7 @@ public interface Queue extends Closeable {
    * Asks what has become of a message, by its {@link PutResult#jobId job id}, and retries during an outage. The produce grant is enough.
    * It fails with {@code INVALID} if the id is malformed, and with {@code UNSUPPORTED} at a broker up to 0.1.4.
    *
-   * @param subscriber null selects the one with which the message has got least far
+   * @param subscriber null selects the one that is furthest from finishing the message
    */
   default JobStatus getJobStatus(String jobId, String subscriber) throws HQueueException {
     throw new UnsupportedOperationException("getJobStatus");
