@@ -189,6 +189,22 @@ def test_a_replacement_keeps_a_newer_schedule_but_a_new_command_does_not(start, 
     assert stored() == declared
 
 
+def test_a_replacement_declares_a_schedule_that_was_edited_in_place(start, broker, queue, tmp_path: Path) -> None:
+    (tmp_path / "shop.py").write_text(SHOP + 'tasks.task(name="report", cron=open("cron").read())(lambda: None)')
+    (tmp_path / "cron").write_text("0 3 * * *")
+    assert start("shop:tasks", "--max-jobs", "1").stdout.readline().startswith("Running")
+
+    def is_stored_after_a_job(cron: str) -> bool:
+        """A spare may have imported the earlier rule, so this can take several replacements."""
+        queue.put("alone", "")
+        wait_until_consumed(broker)
+        return rows(broker, "delayed", "list", "q")[0]["cron"] == cron
+
+    for cron in ["0 5 * * *", "0 3 * * *"]:
+        (tmp_path / "cron").write_text(cron)
+        wait(lambda cron=cron: is_stored_after_a_job(cron))
+
+
 def test_a_schedule_that_is_defined_after_the_start_replaces_the_stored_one(start, broker, queue, tmp_path: Path) -> None:
     plugin = """
 tasks.task(name="early", every=86400)(lambda: None)
@@ -222,7 +238,7 @@ wait_as_spare = Child._wait_as_spare
 async def announce(child):
     say("spare")
     await wait_as_spare(child)
-    if child._worker.kept_schedules == {"q/report"}:
+    if child._worker.kept_schedules.keys() == {"q/report"}:
         say("keeps_schedules")
 
 Child._wait_as_spare = announce

@@ -35,14 +35,26 @@ def let_a_tick_pass():
     tick = _programs.current_tick()
     wait(lambda: _programs.current_tick() > tick)
 
+# This helper is detached, and starts a program of its own between two jobs.
+if os.environ.get(_programs.MARK_VARIABLE):
+    script = "until [ -e fork ]; do sleep 0.1; done; sleep 600 & echo $! >>helpers-child.pid; wait"
+    say("helper", subprocess.Popen(script, shell=True, start_new_session=True).pid)
+
+@tasks.task
+def start_a_helper():
+    say("lazy", subprocess.Popen(["sleep", "600"]).pid)
+    open("fork", "w").close()
+    wait(lambda: os.path.exists("helpers-child.pid"))
+    let_a_tick_pass()
+
 @tasks.task
 def detach(name):
     say(name, subprocess.Popen(["sleep", "600"], start_new_session=True).pid)
 
 @tasks.task
 def detach_through_a_shell():
-    subprocess.run("sleep 600 & echo $! >orphan.pid", shell=True)
-    subprocess.Popen("until [ -e begun ]; do sleep 0.1; done; sleep 600 & echo $! >grandchild.pid; wait", shell=True)
+    subprocess.run("sleep 600 & echo $! >orphan.pid", shell=True, start_new_session=True)
+    subprocess.Popen("until [ -e begun ]; do sleep 0.1; done; sleep 600 & echo $! >grandchild.pid; wait", shell=True, start_new_session=True)
     let_a_tick_pass()
 
 @tasks.task
@@ -64,7 +76,7 @@ def stay():
 
 @tasks.task(attempts=1)
 def give_way():
-    say("given-up", subprocess.Popen(["sleep", "600"]).pid)
+    say("given-up", subprocess.Popen(["sleep", "600"], start_new_session=True).pid)
     wait(lambda: current_job().is_abandoned)
     let_a_tick_pass()
 """
@@ -130,7 +142,7 @@ def worker(request: pytest.FixtureRequest, broker: Broker, queue: hqueue_sdk.Que
 
 
 @pytest.mark.parametrize("event", ["a hang", "a crash", "a stop", "a later signal", "the death of the parent"])
-def test_only_the_programs_of_an_unfinished_job_are_killed(worker: Worker, event: str) -> None:
+def test_the_programs_that_a_finished_job_has_detached_are_spared(worker: Worker, event: str) -> None:
     worker.finish("detach", '{"name": "earlier"}')
     worker.finish("detach_through_a_shell")
     worker.begin_a_long_job()
@@ -138,6 +150,16 @@ def test_only_the_programs_of_an_unfinished_job_are_killed(worker: Worker, event
     programs = {name: worker.pid(name) for name in ("earlier", "orphan", "grandchild", "meanwhile")}
     worker.end_the_child(event)
     assert [name for name, pid in programs.items() if not is_alive(pid)] == []
+
+
+@pytest.mark.parametrize("event", ["a hang", "a crash", "the death of the parent"])
+def test_helpers_end_with_their_child(worker: Worker, event: str) -> None:
+    """The next child starts them again, and they may need the same socket."""
+    worker.finish("start_a_helper")
+    worker.begin_a_long_job()
+    helpers = [worker.pid(name) for name in ("helper", "helpers-child", "lazy")]
+    worker.end_the_child(event)
+    wait(lambda: not any(map(is_alive, helpers)))
 
 
 def test_a_job_that_was_given_up_has_not_finished(worker: Worker) -> None:
@@ -161,9 +183,10 @@ def test_a_process_pool_ends_with_its_child(worker: Worker, method: str) -> None
 @pytest.mark.parametrize("is_older", [False, True])
 def test_programs_are_also_found_without_proc(monkeypatch: pytest.MonkeyPatch, is_older: bool) -> None:
     monkeypatch.setattr(_programs, "_processes", _programs._from_ps)
-    origins = _programs.Origins(["unused"])
+    origins = _programs.Origins()
+    origins.update("first 0")
     origins.update(f"oldest {sys.maxsize if is_older else _programs.current_tick()}")
-    with subprocess.Popen("sleep 600 & echo $!; wait $!", shell=True, stdout=subprocess.PIPE) as shell:
+    with subprocess.Popen("sleep 600 & echo $!; wait $!", shell=True, stdout=subprocess.PIPE, start_new_session=True) as shell:
         program = int(shell.stdout.readline())
         _programs.kill_programs("unused", _programs.programs_of(shell.pid), origins)
         if is_older:

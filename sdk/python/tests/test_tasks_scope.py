@@ -173,8 +173,14 @@ def test_each_final_failure_is_one_sentry_event_with_its_own_user(application, v
 
 
 @pytest.mark.parametrize(("version", "function"), [("2", "ignore_logger"), ("3", "ignore_logger_for_events")])
-def test_sentry_can_ignore_the_sdks_logger(application: Application, version: str, function: str) -> None:
+def test_a_final_failure_is_an_event_although_sentry_ignores_the_log(application: Application, version: str, function: str) -> None:
     application.environment |= {"SENTRY": "1", "IGNORE": function, "PYTHONPATH": str(Path(sys.prefix, f"sentry{version}"))}
+    assert application.run("fail.enqueue(None)", 1) == [["fail", None, ["KeyError"], "eu"]]
+
+
+@pytest.mark.parametrize("version", ["2", "3"])
+def test_the_sdks_sentry_events_can_be_turned_off(application: Application, version: str) -> None:
+    application.environment |= {"SENTRY": "1", "HQUEUE_SENTRY_EVENTS": "0", "PYTHONPATH": str(Path(sys.prefix, f"sentry{version}"))}
     # Only Sentry 2 makes events of log records by default, and Django logs each attempt itself.
     from_django = [["fail", None, ["KeyError"], "eu"]] * 2 if (application.kind, version) == ("django", "2") else []
     said = application.run("fail.enqueue(None); serve.enqueue()", len(from_django) + 1)

@@ -1,7 +1,7 @@
 """Gives each job a Sentry scope, and each final failure one event, if the application has loaded Sentry. The SDK never imports it."""
 
 import contextlib
-import logging
+import os
 import sys
 from collections.abc import Iterator
 from typing import Any
@@ -10,7 +10,7 @@ from ._message import Message
 from ._threads import logger
 
 _DJANGO_LOGGERS = ("django.tasks", "django_tasks")
-"""They log an error for every failed attempt, including those that will be retried. The SDK's event replaces theirs, unless it is ignored."""
+"""They log an error for every failed attempt, including those that will be retried. The SDK's event replaces theirs, unless it is turned off."""
 
 
 def _loaded() -> Any:
@@ -19,15 +19,9 @@ def _loaded() -> Any:
     return sentry if hasattr(sentry, "isolation_scope") else None
 
 
-def _is_logger_ignored() -> bool:
-    """Returns whether the application has told Sentry to make no events of the SDK's log.
-
-    Sentry has no public way to ask. Its handler knows the patterns, and which list applies to events in its version.
-    """
-    with contextlib.suppress(Exception):
-        handler = sys.modules["sentry_sdk.integrations.logging"].EventHandler()
-        return not handler._can_record(logging.makeLogRecord({"name": logger.name}))
-    return False
+def _wants_events() -> bool:
+    """Sentry's `ignore_logger` does not count, because an application may use it to silence the log and still rely on these events."""
+    return os.environ.get("HQUEUE_SENTRY_EVENTS") != "0"
 
 
 def job_scope(message: Message) -> contextlib.AbstractContextManager[None]:
@@ -42,7 +36,7 @@ def _isolated(sentry: Any, message: Message) -> Iterator[None]:
     def drop_repeat(event: dict[str, Any], exc_info: Any) -> dict[str, Any] | None:
         """Sentry 2 notices a repeated exception only within one context, and an async task has its own."""
         nonlocal last_reported
-        if exc_info[1] is last_reported or (event.get("logger") in _DJANGO_LOGGERS and not _is_logger_ignored()):
+        if exc_info[1] is last_reported or (event.get("logger") in _DJANGO_LOGGERS and _wants_events()):
             return None
         last_reported = exc_info[1]
         return event
@@ -64,7 +58,7 @@ def _describe(scope: Any, message: Message) -> None:
 
 
 def report_final_failure(message: Message, text: str, *arguments: object, error: BaseException | None = None) -> None:
-    """Logs an error. Not every version and setting of Sentry makes an event of that, so this then makes one, unless the log is ignored."""
+    """Logs an error. Not every version and setting of Sentry makes an event of that, so this then makes one."""
     sentry = _loaded()
     if sentry is None:
         logger.error(text, *arguments, exc_info=error)
@@ -74,7 +68,7 @@ def report_final_failure(message: Message, text: str, *arguments: object, error:
     def notice(event: object, _hint: object) -> object:
         nonlocal has_event
         has_event = True
-        return event
+        return event if _wants_events() else None
 
     with sentry.new_scope() as scope:
         _describe(scope, message)
@@ -83,7 +77,7 @@ def report_final_failure(message: Message, text: str, *arguments: object, error:
             # Without a stack trace, Sentry would group the events by their text.
             scope.fingerprint = ["hqueue-given-up", message.topic]
         logger.error(text, *arguments, exc_info=error)
-        if has_event or _is_logger_ignored():
+        if has_event or not _wants_events():
             return
         if error is None:
             sentry.capture_message(text % arguments, level="error")

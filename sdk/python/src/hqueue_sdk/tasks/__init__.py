@@ -44,8 +44,8 @@ gives one event with the tags `hqueue.task` and `hqueue.job_id`. Earlier attempt
 nothing that the job has set. A failed job that `expires` or `missed` then skips gives an event too, with its last error and stack trace
 as text.
 
-To turn these events off, call Sentry's `ignore_logger("hqueue_sdk")`, or `ignore_logger_for_events` in Sentry 3. The worker then no longer
-drops the events that Sentry makes of Django's own log.
+Sentry's `ignore_logger` does not affect these events. To turn them off, set `HQUEUE_SENTRY_EVENTS=0`. The worker then no longer drops
+the events that Sentry makes of Django's own log.
 
 ## The worker command
 
@@ -93,13 +93,12 @@ gets one only after a replacement has opened its own port beside the old child.
 
 ### Programs that jobs start
 
-A program that a finished job has left running outlives the child, together with the programs that it starts. If the child ends with
-unfinished jobs, crashes or fails to start, the command kills:
+If a child ends with unfinished jobs, crashes or fails to start, the command kills its programs, including those that the application
+started at import. It spares a program that a finished job has detached from the command's process group, as `subprocess.Popen` does with
+`start_new_session=True`, together with the programs that this one starts.
 
-- Programs that started during a job that is still unfinished or was given up. On Linux without gevent, it spares those that a finished job
-  has started directly from its own thread, as `subprocess.Popen` does in a task that is not async.
-- On Linux, the child's `multiprocessing` processes and other forks, unless they have left its process group.
-- After a failed start, all of the child's programs.
+A detached program is still killed if it started while another job was running that is unfinished or was given up. On Linux without gevent,
+that does not apply to one which the finished job has started directly from its own thread, in a task that is not async.
 
 After a crash, this needs Linux, and finds only the programs that have inherited the child's environment.
 

@@ -50,7 +50,7 @@ class Child:
 
     def run(self, subscriptions: Sequence[Subscription]) -> None:
         self._unattached = len(subscriptions)
-        self._worker.on_declared = lambda names: _runtime.block_on(self._on_declared(names))
+        self._worker.on_declared = lambda declared: _runtime.block_on(self._on_declared(declared))
         _runtime.block_on(self._begin())
         try:
             self._worker.run([self._supervised(each) for each in subscriptions])
@@ -99,8 +99,8 @@ class Child:
             # The supervisor kills them after the exit. Doing it here would wake the jobs that are waiting for them.
             self._channel.send(Note.LEAVES, " ".join(_programs.programs_of(os.getpid())))
 
-    async def _on_declared(self, names: list[str]) -> None:
-        self._channel.send(Note.DECLARED, json.dumps(names))
+    async def _on_declared(self, declared: dict[str, str]) -> None:
+        self._channel.send(Note.DECLARED, json.dumps(declared))
 
     async def _on_attached(self, text: str) -> None:
         self._unattached -= 1

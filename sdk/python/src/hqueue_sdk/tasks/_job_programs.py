@@ -1,4 +1,4 @@
-"""Follows the jobs of a child of the worker command, so that the programs of finished jobs can outlive the child."""
+"""Follows the jobs of a child of the worker command, so that the programs which finished jobs have detached can outlive the child."""
 
 import sys
 import time
@@ -19,10 +19,11 @@ class JobPrograms:
     """Any thread can use it. An update is one short write, and is sent from the job's thread because the job may crash the process next."""
 
     def __init__(self, channel: Channel) -> None:
-        self.origins = _programs.Origins([sys.executable, *sys.orig_argv[1:]])
+        self.origins = _programs.Origins()
         self._channel = channel
         self._running: dict[object, int] = {}
         """The tick at which each job began."""
+        self._has_begun = False
         self._reported_at = 0
         self._oldest = 0
 
@@ -30,6 +31,9 @@ class JobPrograms:
         key = object()
         began = _programs.current_tick()
         self._running[key] = began
+        if not self._has_begun:
+            self._send(f"first {began}")
+            self._has_begun = True
         self._report_once_a_tick(began)
         clock = time.perf_counter()
         is_handed_back = False

@@ -1,4 +1,4 @@
-"""Finds the programs that a child of the worker command has started, and kills those that an unfinished job can have started.
+"""Finds the programs that a child of the worker command has started, and kills all but those that a finished job has detached.
 
 Children stay in the command's process group, so that a terminal and a service manager reach them. Their programs are therefore found as
 their descendants, and on Linux also by an inherited variable, which still identifies a program whose parent has died.
@@ -10,9 +10,10 @@ import contextlib
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections import deque
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -44,6 +45,7 @@ class Origins:
 
     | Update | Meaning |
     |---|---|
+    | `first TICK` | The first job began at this tick |
     | `oldest TICK` | No job that is running, or will run, began before this tick |
     | `finished IDENTITY` | A job has started this program, and has finished |
     | `given-up TICK TICK` | A job ran between these ticks, and has returned without finishing |
@@ -51,8 +53,8 @@ class Origins:
     Before the first update, every program can be killed, such as one for which a failed start was waiting.
     """
 
-    def __init__(self, command: Sequence[str]) -> None:
-        self._command_line = b"".join(os.fsencode(word) + b"\0" for word in command)
+    def __init__(self) -> None:
+        self._first = sys.maxsize
         self._oldest = 0
         self._finished: set[str] = set()
         self._given_up: deque[range] = deque(maxlen=_MAX_GIVEN_UP)
@@ -60,6 +62,8 @@ class Origins:
     def update(self, text: str) -> None:
         """Any thread can call this. An update that another thread has overtaken only makes it spare less."""
         match text.split():
+            case ["first", tick]:
+                self._first = min(self._first, int(tick))
             case ["oldest", tick]:
                 self._oldest = max(self._oldest, int(tick))
             case ["finished", identity]:
@@ -68,18 +72,21 @@ class Origins:
             case ["given-up", first, last]:
                 self._given_up.append(range(int(first), int(last) + 1))
 
+    def is_from_start(self, process: _Process) -> bool:
+        """Returns whether it is older than every job. The next child will start it again, and may need its socket or its lock."""
+        return 0 < process.started <= self._first and process.identity not in self._finished
+
     def spares(self, process: _Process) -> bool:
         is_older = 0 < process.started < self._oldest and not any(process.started in each for each in self._given_up.copy())
-        return (is_older or process.identity in self._finished) and not self._is_part_of_child(process.pid)
+        return (is_older or process.identity in self._finished) and _is_detached(process.pid)
 
-    def _is_part_of_child(self, pid: int) -> bool:
-        """A process of `multiprocessing` may be working for any job. It would wait for the child forever, perhaps with the child's port."""
-        try:
-            command_line = Path(f"/proc/{pid}/cmdline").read_bytes()
-            is_copy = command_line == self._command_line or b"\0from multiprocessing." in command_line
-            return is_copy and os.getpgid(pid) == os.getpgrp()
-        except OSError:
-            return False
+
+def _is_detached(pid: int) -> bool:
+    """A program that stays in the command's process group, such as a pool or a helper, may be working for any job of the child."""
+    try:
+        return os.getpgid(pid) != os.getpgrp()
+    except OSError:
+        return False
 
 
 def programs_of(pid: int) -> list[str]:
@@ -109,7 +116,9 @@ def kill_programs(mark: str, identities: Collection[str], origins: Origins) -> N
         processes = [each for each in _processes() if each.pid != os.getpid()]
         roots = {each.pid for each in processes if each.identity in identities or _has_mark(each.pid, mark)}
         family = _with_descendants(roots, processes)
-        spared = {each.pid for each in processes if each.pid in family and origins.spares(each)}
+        helpers = _with_descendants({each.pid for each in processes if each.pid in family and origins.is_from_start(each)}, processes)
+        of_jobs = family - helpers
+        spared = {each.pid for each in processes if each.pid in of_jobs and origins.spares(each)}
         found = family - _with_descendants(spared, processes) - handled
         if not found:
             return

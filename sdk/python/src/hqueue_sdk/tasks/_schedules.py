@@ -2,6 +2,7 @@
 
 import dataclasses
 import functools
+import hashlib
 from collections import Counter
 from collections.abc import Container, Iterator
 
@@ -33,7 +34,7 @@ class Declarations:
         self._sender = sender
         self._schedules = schedules
         self._declared: set[str] = set()
-        self._unreported: list[str] = []
+        self._unreported: dict[str, str] = {}
         self._compared: dict[str, str | None] = {}
         """The handle of each schedule when it was last compared. Every declaration and occurrence changes that."""
         self._differences: dict[str, str] = {}
@@ -55,7 +56,7 @@ class Declarations:
     def _report(self) -> None:
         if self._unreported:
             self._worker.on_declared(self._unreported)
-            self._unreported = []
+            self._unreported = {}
 
     def restore_seconds(self) -> float | None:
         return _RESTORE_SECONDS if self._schedules and not self._is_denied else None
@@ -63,7 +64,8 @@ class Declarations:
     def _put(self, put: Put, request: Request) -> None:
         """Only the first declaration replaces a stored schedule, so that two versions of the code do not keep overwriting each other."""
         name = f"{self._sender.name}/{request.task}"
-        is_repeated = name in self._worker.kept_schedules or request.task in self._declared
+        digest = _digest(request)
+        is_repeated = self._worker.kept_schedules.get(name) == digest or request.task in self._declared
         self._declared.add(request.task)
         if is_repeated:
             request = dataclasses.replace(request, if_pending="keep")
@@ -79,7 +81,7 @@ class Declarations:
             return
         self._is_denied = False
         if not is_repeated:
-            self._unreported.append(name)
+            self._unreported[name] = digest
         if is_repeated and not receipt.duplicate:
             logger.warning("restored the schedule of task %r, which was missing from queue %r", request.task, self._sender.name)
         if receipt.duplicate and receipt.handle != self._compared.get(request.task):
@@ -97,6 +99,12 @@ class Declarations:
             logger.warning(text, request.task, self._sender.name, stored, "If this version should apply, restart one of its workers")
         self._compared[request.task] = handle
         self._differences[request.task] = stored
+
+
+def _digest(request: Request) -> str:
+    """Tells whether a child has imported another declaration than its predecessor, as after an edit in place."""
+    declaration = (request.cron, request.time_zone, request.every, request.value)
+    return hashlib.sha256(repr(declaration).encode()).hexdigest()[:16]
 
 
 def _different_rule(sender: Sender, request: Request) -> str:

@@ -96,7 +96,7 @@ class _Process:
         self.is_ready = False
         self.handled_signals: set[int] = set()
         self.mark = os.urandom(16).hex()
-        self.origins = _programs.Origins(plan.command)
+        self.origins = _programs.Origins()
         self.programs: list[str] | None = None
         """The processes that it has started. This is set only if it ends with unfinished jobs."""
         ours, theirs = socket.socketpair()
@@ -119,7 +119,7 @@ class _Supervisor:
         self._pool = Pool(plan.processes, plan.drain_timeout)
         self._children: dict[int, _Process] = {}
         self._printed: set[str] = set()
-        self._declared: set[str] = set()
+        self._declared: dict[str, str] = {}
         self._selector = selectors.DefaultSelector()
         self._stop_signals = {signal.SIGINT, signal.SIGTERM}
         # Under `nohup`, SIGHUP is ignored.
@@ -165,7 +165,7 @@ class _Supervisor:
         self._children[child_id] = child
         self._selector.register(child.channel.descriptor, selectors.EVENT_READ, child)
         if self._declared:
-            child.channel.send(Order.KEEP_SCHEDULES, json.dumps(sorted(self._declared)))
+            child.channel.send(Order.KEEP_SCHEDULES, json.dumps(self._declared))
 
     def _read(self, timeout: float) -> bool:
         """Returns whether there was anything to read."""
@@ -194,7 +194,7 @@ class _Supervisor:
             elif word is Note.JOBS_LEFT:
                 self._pool.on_jobs_left(child.id, int(text), time.monotonic())
             elif word is Note.DECLARED:
-                self._keep_schedules(set(json.loads(text)))
+                self._keep_schedules(json.loads(text))
             elif word is Note.HANDLES:
                 self._forward_signals(child, set(map(int, text.split())))
             elif word is Note.ORIGINS:
@@ -206,12 +206,12 @@ class _Supervisor:
         if child.channel.is_closed:
             self._selector.unregister(child.channel.descriptor)
 
-    def _keep_schedules(self, names: set[str]) -> None:
+    def _keep_schedules(self, declared: dict[str, str]) -> None:
         """The children that have already started need the order too, because one may attach much later."""
-        if added := names - self._declared:
-            self._declared |= added
+        if changed := dict(declared.items() - self._declared.items()):
+            self._declared |= changed
             for child in self._children.values():
-                child.channel.send(Order.KEEP_SCHEDULES, json.dumps(sorted(added)))
+                child.channel.send(Order.KEEP_SCHEDULES, json.dumps(changed))
 
     def _forward_signals(self, child: _Process, numbers: set[int]) -> None:
         child.handled_signals = numbers

@@ -107,9 +107,9 @@ class Worker:
     def __init__(self) -> None:
         self.is_started = False
         self.is_retiring = False
-        self.kept_schedules: set[str] = set()
-        """Another process of the same worker command has declared these, so this one does not replace them."""
-        self.on_declared: Callable[[list[str]], None] = lambda _: None
+        self.kept_schedules: dict[str, str] = {}
+        """The digest of what the worker command has last declared under each name. This process replaces a schedule only if its own differs."""
+        self.on_declared: Callable[[dict[str, str]], None] = lambda _: None
         self.slots = Slots()
         self._ends: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
         """The first item ends the worker. Unlike an event, this queue can be used from a signal handler."""
