@@ -46,17 +46,8 @@ const JOB_ID: PropertyDescriptor = {
   },
 };
 
-const TO_JSON: PropertyDescriptor = {
-  configurable: true,
-  writable: true,
-  value(this: Receipt): Receipt {
-    return { ...this, jobId: this.jobId };
-  },
-};
-
-/** The properties are not enumerable, and the receipt stays a plain object, so that it still equals a literal without `jobId`. */
+/** The property is not enumerable, and the receipt stays a plain object, so that it still equals a literal without `jobId`. */
 export function withJobId(receipt: Receipt): Receipt {
-  if (!(receipt.id || receipt.handle) || "jobId" in receipt) return receipt;
-  Object.defineProperty(receipt, "jobId", JOB_ID);
-  return Object.defineProperty(receipt, "toJSON", TO_JSON);
+  const needsOne = (receipt.id || receipt.handle) && !("jobId" in receipt);
+  return needsOne ? Object.defineProperty(receipt, "jobId", JOB_ID) : receipt;
 }

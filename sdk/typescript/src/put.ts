@@ -52,7 +52,7 @@ export interface Receipt {
    * The id for `Tasks.status`, `Tasks.cancelJob` and `Client.jobStatus`, which you can store, log or put in a URL. A handler finds the same
    * id in `message.jobId`. A job in a transaction has none here.
    *
-   * It is in the receipt's JSON, but a spread leaves it out, so read it by name: `const { jobId } = await task.enqueue(args)`.
+   * It is a getter that JSON and a spread leave out, so name it where you need it: `{ ...receipt, jobId: receipt.jobId }`.
    */
   readonly jobId?: string | undefined;
   /** When a delayed put is due. */

@@ -6,7 +6,7 @@ import { inspect } from "node:util";
 import { type Receipt, Tasks } from "hqueue-sdk";
 import { all, Broker } from "./support";
 
-test("a job id is in the JSON of a receipt, and otherwise changes no shape", async (t) => {
+test("a job id does not change the shape of a receipt or a message", async (t) => {
   const queue = await (await Broker.start(t)).client().ensureQueue("q", { partitions: 1 });
   const producer = queue.producer();
   const sent = await producer.send("t", "v");
@@ -16,12 +16,11 @@ test("a job id is in the JSON of a receipt, and otherwise changes no shape", asy
   const literal: Receipt = { partition: 0, id: message.id, duplicate: false, replaced: false };
   assert.deepEqual(receipt, literal);
   const parsed = JSON.parse(JSON.stringify(receipt)) as Receipt;
-  assert.deepEqual(parsed, { ...literal, jobId: message.jobId });
+  assert.deepEqual(parsed, receipt);
   assert.equal((await queue.explain(parsed)).state, "stored");
-  assert.doesNotMatch(JSON.stringify(message), /jobId/);
   for (const each of [receipt, message]) {
     assert.equal(each.jobId, `0-${message.id.replace(":", "-")}`);
-    assert.doesNotMatch(inspect(each), /jobId/);
+    assert.doesNotMatch(JSON.stringify(each) + inspect(each), /jobId/);
     assert.match(JSON.stringify(Object.assign(each, { jobId: "mine" })), /"jobId":"mine"/);
   }
 });

@@ -7,8 +7,8 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * The text that identifies a job within its queue, as sdk/protocol.md specifies it. A message's accessor is not named like a bean getter, so
- * that a JSON library does not add it to a message.
+ * The text that identifies a job within its queue, as sdk/protocol.md specifies it. Its accessors are not named like bean getters, so that a
+ * JSON library does not add it to a message or a receipt.
  */
 final class JobIds {
   private static final String STAMP_HEADER = "hq-delayed";

@@ -47,14 +47,12 @@ public final class PutResult {
     return handle;
   }
 
-  /** The job id of the first message, for {@link Queue#getJobStatus}. It can be stored, logged or put in a URL. */
+  /**
+   * The job id of the first message, for {@link Queue#getJobStatus}. It can be stored, logged or put in a URL. It is no bean getter, so a JSON
+   * library leaves it out.
+   */
   public String jobId() {
     return handle != null ? handle : JobIds.ofStored(partition, getId());
-  }
-
-  /** The same as {@link #jobId}, under the name by which JSON libraries find it. */
-  public String getJobId() {
-    return jobId();
   }
 
   /** The result for one message of a producer's batch. */

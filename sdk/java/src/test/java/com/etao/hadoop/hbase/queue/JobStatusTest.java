@@ -20,12 +20,11 @@ class JobStatusTest {
   static final TestBroker BROKER = new TestBroker();
 
   @Test
-  void theIdIsInTheJsonOfAReceiptButNotOfAMessage() throws Exception {
+  void theIdIsNotInTheJsonOfAReceiptOrAMessage() throws Exception {
     Message message = new Message("t", "v");
     PutResult receipt = BROKER.createQueue("json", 1).put(message);
     assertNull(message.jobId());
-    assertFalse(new ObjectMapper().writeValueAsString(message).contains("jobId"));
-    assertEquals(receipt.jobId(), new ObjectMapper().valueToTree(receipt).get("jobId").asText());
+    assertFalse(new ObjectMapper().writeValueAsString(List.of(message, receipt)).contains("jobId"));
     assertTrue(receipt.toString().endsWith(", job " + receipt.jobId() + ")"), receipt.toString());
   }
 
