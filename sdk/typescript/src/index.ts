@@ -8,8 +8,8 @@
  * An aborted call rejects with its signal's reason, and a bulk enqueue with an {@link EnqueueManyError}. Any other failure is an
  * {@link HQueueError}.
  *
- * The SDK installs no signal handler. It ignores the fake timers of test runners, whether they are installed before or after it is
- * imported, so its timeouts and retries always take real time.
+ * The SDK installs no signal handler. It works under the fake timers of test runners, whether they are installed before or after it is
+ * imported. Its timeouts and retries go on in real time, and advancing the fake clock makes them due sooner.
  *
  * @module hqueue-sdk
  */

@@ -1,6 +1,6 @@
-// Waits and timeouts, in real time.
+// Waits and timeouts.
 
-import { type Cancel, soon, startTimer } from "./timers";
+import { type Cancel, startImmediate, startTimer } from "./timers";
 
 export { afterThisTurn, type Cancel, now, soon, startTimer } from "./timers";
 
@@ -12,11 +12,11 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
  * loop is not mistaken for a silent broker.
  */
 export function afterTimeout(ms: number, expire: () => void): Cancel {
-  let isCancelled = false;
-  const cancel = startTimer(Math.min(Math.max(ms, 0), MAX_TIMER_MS), () => soon(() => isCancelled || expire()));
+  let cancelImmediate: Cancel | undefined;
+  const cancelTimer = startTimer(Math.min(Math.max(ms, 0), MAX_TIMER_MS), () => (cancelImmediate = startImmediate(expire)));
   return () => {
-    isCancelled = true;
-    cancel();
+    cancelTimer();
+    cancelImmediate?.();
   };
 }
 

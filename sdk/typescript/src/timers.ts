@@ -1,4 +1,5 @@
-// The real clock and timers. An application's tests may fake the global ones at any time, but sockets and brokers keep real time.
+// The clock and the timers. An application's tests may fake the global ones at any time, while sockets and brokers keep real time.
+// So the SDK follows both: a call proceeds although the fake clock stands still, and advancing that clock fires the call's timeout.
 
 import * as timers from "node:timers";
 import { scheduler } from "node:timers/promises";
@@ -25,11 +26,25 @@ function realScheduler(): { yield(): Promise<void>; wait(ms: number, options: { 
   return Object.getPrototypeOf(scheduler);
 }
 
+function toMs([seconds, nanoseconds]: [number, number]): number {
+  return seconds * 1e3 + nanoseconds / 1e6;
+}
+
+/** How far fake clocks have run ahead of the real one. */
+let aheadMs = 0;
+let lastReading: { hrtime: unknown; fake: number; real: number } | undefined;
+
 /** Milliseconds on a monotonic clock. Two threads need not count from the same start. */
 export function now(): number {
-  if (!realHrtime) return process.uptime() * 1e3;
-  const [seconds, nanoseconds] = realHrtime();
-  return seconds * 1e3 + nanoseconds / 1e6;
+  const real = realHrtime ? toMs(realHrtime()) : process.uptime() * 1e3;
+  // eslint-disable-next-line no-restricted-properties -- This reads the fake clock on purpose.
+  const { hrtime } = process;
+  if (hrtime !== realHrtime) {
+    const fake = toMs(hrtime());
+    if (lastReading?.hrtime === hrtime) aheadMs += Math.max(fake - lastReading.fake - (real - lastReading.real), 0);
+    lastReading = { hrtime, fake, real };
+  }
+  return real + aheadMs;
 }
 
 /** Runs a function after the waiting input has been read. */
@@ -38,8 +53,62 @@ export const soon: (run: () => void) => unknown = realSetImmediate ?? ((run) => 
 /** Runs a function after the code that is running now, usually before any input is read. */
 export const afterThisTurn: (run: () => void) => unknown = realNextTick ?? soon;
 
-/** Runs a function after a time. With `ref: false`, the timer does not keep the process alive. */
+/** Runs a function after a real or a fake time. With `ref: false`, the timer does not keep the process alive. */
 export function startTimer(ms: number, run: () => void, { ref = true } = {}): Cancel {
+  if (unlessFaked(globalThis, "setTimeout")) return startRealTimer(ms, run, ref);
+  return race(run, (fire) => startRealTimer(ms, fire, ref), (fire) => startFakeTimer(ms, fire, ref));
+}
+
+/** Like `soon`, but it can be cancelled, and a fake clock runs it too. */
+export function startImmediate(run: () => void): Cancel {
+  return unlessFaked(globalThis, "setImmediate") ? startRealImmediate(run) : race(run, startRealImmediate, startFakeImmediate);
+}
+
+type Start = (fire: () => void) => Cancel;
+
+/** Runs a function when the first of two timers fires, and cancels the other. */
+function race(run: () => void, startReal: Start, startFake: Start): Cancel {
+  const cancels = new Map<Start, Cancel>();
+  let isOver = false;
+  const end = () => {
+    isOver = true;
+    for (const cancel of cancels.values()) cancel();
+    cancels.clear();
+  };
+  for (const start of [startReal, startFake]) {
+    const fire = () => {
+      if (isOver) return;
+      cancels.delete(start);
+      end();
+      run();
+    };
+    cancels.set(start, start(fire));
+  }
+  return end;
+}
+
+/** A fake that has been removed meanwhile is left alone, because its successor may have given the timer's id to another. */
+function startFakeTimer(ms: number, run: () => void, ref: boolean): Cancel {
+  const clear = globalThis.clearTimeout;
+  // A test's stub may return a number or nothing.
+  const timer = globalThis.setTimeout(run, ms) as NodeJS.Timeout | undefined;
+  if (!ref) timer?.unref?.();
+  return () => clear === globalThis.clearTimeout && clear(timer);
+}
+
+function startFakeImmediate(run: () => void): Cancel {
+  const clear = globalThis.clearImmediate;
+  const immediate = globalThis.setImmediate?.(run);
+  return () => clear === globalThis.clearImmediate && clear?.(immediate);
+}
+
+function startRealImmediate(run: () => void): Cancel {
+  let isCancelled = false;
+  soon(() => isCancelled || run());
+  return () => (isCancelled = true);
+}
+
+function startRealTimer(ms: number, run: () => void, ref: boolean): Cancel {
   if (realSetTimeout && realClearTimeout) {
     const timer = realSetTimeout(run, ms);
     if (!ref) timer.unref();

@@ -1,6 +1,8 @@
 // What an application's test does with the SDK while its timers are fake. Each runner's file passes in its own functions.
 
 const assert = require("node:assert/strict");
+const { once } = require("node:events");
+const { createServer } = require("node:net");
 
 async function useTheSdk({ Tasks }, { Broker }) {
   const broker = await Broker.start();
@@ -36,8 +38,27 @@ async function useTheSdk({ Tasks }, { Broker }) {
   }
 }
 
+/** The server never answers. No runner fakes `process.uptime`. */
+async function timeOut({ Tasks }, advance) {
+  const server = createServer((socket) => socket.on("error", () => {}).resume());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  process.env.HQUEUE_CONNECT = `127.0.0.1:${server.address().port}`;
+  const tasks = new Tasks("jobs", { logger: { warn() {}, error() {} } });
+  try {
+    const rejected = assert.rejects(tasks.declare("mail").enqueue({}, { timeoutMs: 60_000 }), { name: "HQueueError" });
+    await once(server, "connection");
+    const startedAt = process.uptime();
+    await advance(61_000);
+    await rejected;
+    assert.ok(process.uptime() - startedAt < 30, "the call has timed out in real time");
+  } finally {
+    server.close();
+    await tasks.close();
+  }
+}
+
 /** The variable FAKE says whether the timers are faked `before` or `after` the SDK is loaded. */
-module.exports = function declare({ test, load, fake, restore }) {
+module.exports = function declare({ test, load, fake, advance, restore }) {
   const sdk = () => Promise.all([load("hqueue-sdk"), load("hqueue-sdk/testing")]);
 
   test("the SDK works with fake timers, and after them", async () => {
@@ -45,6 +66,7 @@ module.exports = function declare({ test, load, fake, restore }) {
     fake();
     try {
       await useTheSdk(...(await sdk()));
+      await timeOut(await load("hqueue-sdk"), advance);
     } finally {
       restore();
     }

@@ -3,4 +3,10 @@ import { test, vi } from "vitest";
 
 const require = createRequire(import.meta.url);
 
-require("./scenario.cjs")({ test, load: require, fake: () => vi.useFakeTimers(), restore: () => vi.useRealTimers() });
+require("./scenario.cjs")({
+  test,
+  load: require,
+  fake: () => vi.useFakeTimers(),
+  advance: (ms) => vi.advanceTimersByTimeAsync(ms),
+  restore: () => vi.useRealTimers(),
+});
