@@ -3,6 +3,8 @@ package hqueue
 import (
 	"slices"
 	"strings"
+
+	"hqueue.invalid/sdk/go/internal/wire"
 )
 
 const (
@@ -13,7 +15,11 @@ const (
 )
 
 // withCauses appends the text of each error inside err, unless it is quoted already, as by %w and [errors.Join].
+// It appends nothing unless details are wanted.
 func withCauses(text string, err error) string {
+	if !wire.WantsErrorDetails() {
+		return text
+	}
 	pending := innerErrors(err)
 	for range maxCauses {
 		if len(pending) == 0 {

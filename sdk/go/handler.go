@@ -131,7 +131,7 @@ func verdictOfPanic(value any) wire.Verdict {
 }
 
 func cutReason(text string) string {
-	return wire.Shorten(text, maxReasonBytes, wire.ReasonGap)
+	return wire.FitReason(text, maxReasonBytes)
 }
 
 func cutTrace(text string) string {

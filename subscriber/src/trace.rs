@@ -1,9 +1,12 @@
-//! The causes of a listener's error, which the broker shows in the reason and the trace of the attempt.
+//! The reason and the trace of a listener's error, which the broker shows with the attempt.
 
 use std::any::Any;
+use std::borrow::Cow;
 use std::error::Error;
 use std::fmt::Display;
 use std::iter::successors;
+
+use hqueue_protocol::text::shortened;
 
 use crate::delivery::Delivery;
 
@@ -22,8 +25,25 @@ pub(crate) fn record<E: Display + 'static>(error: &E) {
     }
 }
 
-/// The error's text, followed by each cause that it does not quote.
+/// Details are opt-in, because programs compare reasons, and the grant `monitor` can read them.
+fn wants_details() -> bool {
+    std::env::var_os("HQUEUE_ERROR_DETAILS").is_some_and(|value| value == "1")
+}
+
 pub(crate) fn reason<E: Display + 'static>(error: &E) -> String {
+    if wants_details() { detailed_reason(error) } else { error.to_string() }
+}
+
+/// Keeps the start of a long reason. With details, it also keeps the end, which often says why.
+pub(crate) fn fit_reason(reason: &str, max_bytes: usize) -> Cow<'_, str> {
+    if reason.len() <= max_bytes || wants_details() {
+        return shortened(reason, max_bytes);
+    }
+    Cow::Borrowed((0..=max_bytes).rev().find_map(|end| reason.get(..end)).unwrap_or_default())
+}
+
+/// The error's text, followed by each cause that it does not quote.
+fn detailed_reason<E: Display + 'static>(error: &E) -> String {
     let text = error.to_string();
     let Some(sources) = sources(error) else {
         // Not every alternate format is a list of causes.
@@ -91,13 +111,13 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_has_each_cause_once() {
-        let boxed = |error: Box<dyn Error + Send + Sync>| reason(&error);
+    fn a_detailed_reason_has_each_cause_once() {
+        let boxed = |error: Box<dyn Error + Send + Sync>| detailed_reason(&error);
         assert_eq!(boxed(Outer(std::io::Error::other("refused")).into()), "cannot send; caused by: refused");
         assert_eq!(boxed(Outer(std::io::Error::other("cannot send")).into()), "cannot send");
         assert_eq!(boxed(Outer(std::io::Error::other(Cycle)).into()), "cannot send; caused by: again");
-        assert_eq!(reason(&Report), "cannot send: refused");
-        assert_eq!(reason(&serde_json::json!([1])), "[1]");
+        assert_eq!(detailed_reason(&Report), "cannot send: refused");
+        assert_eq!(detailed_reason(&serde_json::json!([1])), "[1]");
     }
 
     #[test]

@@ -95,9 +95,17 @@ def test_the_status_passes_on_what_the_broker_knows(broker: Broker, serve: Serve
     assert web.call(f"status {ABSENT}")[0] == "unknown"
 
 
-def test_a_long_error_keeps_both_ends(broker: Broker, serve: Serve) -> None:
+def test_a_long_error_keeps_its_start(broker: Broker, serve: Serve) -> None:
+    """Programs select dead letters by any text in their first 1,024 bytes."""
+    service = serve(broker.url, "mail").work()
+    enqueue(service, f"mail {'x' * 900}CODE{'y' * 2000}/reject")
+    [letter] = wait("the dead letter", lambda: broker.rows("dlq", "list", "q", "tasks"))
+    assert "xCODEy" in letter["last_error"]
+
+
+def test_with_details_a_long_error_keeps_both_ends(broker: Broker, serve: Serve) -> None:
     """Database libraries print the query first and the cause last."""
-    service = serve(broker.url, f"mail,retry-min={HOUR}").work()
+    service = serve(broker.url, f"mail,retry-min={HOUR}", HQUEUE_ERROR_DETAILS=1).work()
     text = f"query{'€' * 1000}cause"
     failed = reach(service, enqueue(service, f"mail {text}/fail"), "retrying").error
     rejected = reach(service, enqueue(service, f"mail {text}/reject"), "dead").error

@@ -1,4 +1,4 @@
-"""The text of a failure has the error's inner errors."""
+"""With HQUEUE_ERROR_DETAILS, the text of a failure has the error's inner errors."""
 
 import builtins
 import itertools
@@ -8,6 +8,11 @@ import pytest
 from helpers import add_subscriber, wait
 
 from hqueue_sdk import FailedAt, Reject, _reason
+
+
+@pytest.fixture(autouse=True)
+def details(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HQUEUE_ERROR_DETAILS", "1")
 
 
 def chain(*errors):
@@ -41,6 +46,18 @@ class Unprintable(Exception):
 )
 def test_causes_follow_unless_they_are_quoted(errors, reason):
     assert _reason.of(chain(*errors)) == reason
+
+
+@pytest.mark.parametrize(("outer", "expected"), [(RuntimeError, "RuntimeError: declined"), (Reject, "rejected: declined")])
+def test_by_default_the_reason_is_the_errors_own_text(broker, queue, monkeypatch: pytest.MonkeyPatch, outer, expected: str) -> None:
+    def fail(_message):
+        raise outer("declined") from OSError("secret")
+
+    monkeypatch.delenv("HQUEUE_ERROR_DETAILS")
+    add_subscriber(broker)
+    job_id = queue.put("t", "v").job_id
+    with queue.subscribe("s", fail):
+        assert error_of(queue, job_id) == expected
 
 
 def test_a_cycle_and_a_long_chain_end():

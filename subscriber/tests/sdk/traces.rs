@@ -24,7 +24,7 @@ async fn expect_trace(client: &HQueue, subscriber: &str) {
     eventually("an attempt", || async { attempt().await.is_some() }).await;
     let attempt = attempt().await.unwrap();
     assert_eq!(attempt.trace.as_deref(), Some("cannot send\ncaused by: refused"));
-    assert_eq!(attempt.error.as_deref(), Some("cannot send; caused by: refused"));
+    assert_eq!(attempt.error.as_deref(), Some("cannot send"));
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ func (job *Job) records(verdict wire.Verdict) (records []*record) {
 		outcome.Failure = verdict.Failure
 		outcome.Attempt = job.Attempt()
 		// A short reason may be a substring, which would keep a longer text in memory.
-		outcome.Reason = strings.Clone(wire.Shorten(verdict.Reason, maxReasonBytes, wire.ReasonGap))
+		outcome.Reason = strings.Clone(wire.FitReason(verdict.Reason, maxReasonBytes))
 		runs := []wire.Run{{First: job.current().ID, Count: 1}}
 		records = append(records, &record{wire.FinishedJobs{JobOutcome: outcome, Runs: runs}, failureWeight})
 	}

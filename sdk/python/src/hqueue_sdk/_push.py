@@ -318,7 +318,7 @@ class Push:
         if self.is_given_back or self._is_failure_acknowledged:
             fields += _encode.number(PUSH_RESULT_KEPT, I32, 0)
         if self._is_failure_acknowledged or (consumed < self.end and not self.is_given_back):
-            reason = _reason.shortened(self._reason, _MAX_REASON_BYTES)
+            reason = _reason.fitted(self._reason, _MAX_REASON_BYTES)
             fields += (
                 _encode.number(PUSH_RESULT_FAILURE, I32, self._failure)
                 + _encode.string(PUSH_RESULT_REASON, reason or None)

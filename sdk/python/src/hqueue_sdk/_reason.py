@@ -1,14 +1,20 @@
 """The text that goes to the broker with a failure or a rejection."""
 
 import contextlib
+import os
 from collections.abc import Iterable
 
 _MAX_ERRORS = 16
 """More would not fit into a reason."""
 
 
+def _wants_details() -> bool:
+    """Details are opt-in, because programs compare reasons, and the grant `monitor` can read them."""
+    return os.environ.get("HQUEUE_ERROR_DETAILS") == "1"
+
+
 def of(error: BaseException) -> str:
-    """Returns the type and the message of the error, followed by its inner errors."""
+    """Returns the type and the message of the error, followed by its inner errors if details are wanted."""
     return with_inner(_named(*_parts(error)), error)
 
 
@@ -27,11 +33,20 @@ def with_inner(text: str, error: BaseException) -> str:
 
 
 def with_causes(text: str, causes: Iterable[tuple[str, str]]) -> str:
-    """Appends each type and message, unless the text quotes it already."""
+    """Appends each type and message, unless the text quotes it already or no details are wanted."""
+    if not _wants_details():
+        return text
     for name, message in causes:
         if (message or name) not in text:
             text = f"{text}; caused by: {_named(name, message)}".removeprefix("; ")
     return text
+
+
+def fitted(reason: str, max_bytes: int) -> str:
+    """Fits a reason into `max_bytes` of valid UTF-8. It keeps the start, and with details also the end."""
+    if _wants_details():
+        return shortened(reason, max_bytes)
+    return reason.encode(errors="replace")[:max_bytes].decode(errors="ignore")
 
 
 def shortened(text: str, max_bytes: int, gap: str = "\N{HORIZONTAL ELLIPSIS}", errors: str = "replace") -> str:

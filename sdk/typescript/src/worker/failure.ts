@@ -14,15 +14,21 @@ const MAX_ERRORS = 16;
 
 export function failureOf(thrown: unknown): Failure {
   if (thrown instanceof Busy)
-    return { kind: BUSY, reason: shortened(describe(thrown.message), MAX_REASON_BYTES), retryAfterMs: thrown.retryAfterMs };
+    return { kind: BUSY, reason: fitReason(describe(thrown.message), MAX_REASON_BYTES), retryAfterMs: thrown.retryAfterMs };
   const isRejected = thrown instanceof Reject;
   const errors = [...collect(thrown, new Set())];
-  const reason = errors.slice(1).reduce(withCause, describe(isRejected ? thrown.message : thrown));
+  const causes = wantsDetails() ? errors.slice(1) : [];
+  const reason = causes.reduce(withCause, describe(isRejected ? thrown.message : thrown));
   return {
     kind: isRejected ? REJECTED : FAILED,
-    reason: shortened(reason, MAX_REASON_BYTES),
+    reason: fitReason(reason, MAX_REASON_BYTES),
     trace: shortened(traceOf(errors), MAX_TRACE_BYTES, TRACE_GAP),
   };
+}
+
+/** Details are opt-in, because programs compare reasons, and the grant `monitor` can read them. Deno may forbid reading the variable. */
+function wantsDetails(): boolean {
+  return attempt(() => process.env.HQUEUE_ERROR_DETAILS) === "1";
 }
 
 /** Adds the error, the members of an `AggregateError`, and the causes of each. */
@@ -72,8 +78,17 @@ function isContinuation(byte: number | undefined): boolean {
   return ((byte ?? 0) & 0xc0) === 0x80;
 }
 
+/** Fits a reason into this much valid UTF-8. It keeps the start, and with details also the end. */
+export function fitReason(reason: string, maxBytes: number): string {
+  const bytes = Buffer.from(reason);
+  if (bytes.length <= maxBytes || wantsDetails()) return shortened(reason, maxBytes, REASON_GAP);
+  let end = maxBytes;
+  while (isContinuation(bytes[end])) end -= 1;
+  return bytes.toString("utf8", 0, end);
+}
+
 /** Fits a text into this much valid UTF-8. It keeps the start, which says what has failed, and the end, which often says why. */
-export function shortened(text: string, maxBytes: number, gap = REASON_GAP): string {
+function shortened(text: string, maxBytes: number, gap: string): string {
   const bytes = Buffer.from(text);
   if (bytes.length <= maxBytes) return bytes.toString();
   let headEnd = Math.floor((maxBytes - Buffer.byteLength(gap)) / 2);

@@ -3,7 +3,7 @@
 import * as F from "../fields";
 import { storedJobId } from "../job-id";
 import { Writer } from "../wire/writer";
-import { shortened } from "./failure";
+import { fitReason } from "./failure";
 import { attemptAt, BUSY, type Push, type Result } from "./push";
 
 // These limits are from "Reporting finished jobs" in sdk/protocol.md.
@@ -35,7 +35,7 @@ export function outcomesOf(push: Push, from: number, { consumed, failure }: Resu
   const end = from + consumed;
   if (consumed > 0) outcomes.push({ partition, epoch, runs: runsOf(push, from, end), weight: consumed });
   if (failure && failure.kind !== BUSY) {
-    const summary = { kind: failure.kind, attempt: attemptAt(attempt, end), reason: shortened(failure.reason, MAX_REASON_BYTES) };
+    const summary = { kind: failure.kind, attempt: attemptAt(attempt, end), reason: fitReason(failure.reason, MAX_REASON_BYTES) };
     outcomes.push({ partition, epoch, runs: runsOf(push, end, end + 1), weight: FAILURE_WEIGHT, failure: summary });
   }
   return outcomes;

@@ -33,7 +33,7 @@ final class FinishedJobs implements Encoder.Fields {
     Failure(int kind, int attempt, String reason) {
       this.kind = kind;
       this.attempt = attempt;
-      this.reason = Reasons.shorten(reason, MAX_REASON_BYTES).getBytes(UTF_8);
+      this.reason = Reasons.fit(reason, MAX_REASON_BYTES).getBytes(UTF_8);
     }
   }
 

@@ -257,7 +257,7 @@ final class Push {
     trace = null;
     try {
       String text = String.valueOf(failure == FAILED ? error.toString() : error.getMessage());
-      reason = Reasons.shorten(failure == BUSY ? text : Reasons.withCauses(text, error), MAX_REASON_BYTES);
+      reason = Reasons.fit(failure == BUSY ? text : Reasons.of(text, error), MAX_REASON_BYTES);
       trace = failure == BUSY ? null : StackTrace.of(error);
       if (failure != BUSY && !(job.isAbandoned && error instanceof InterruptedException)) {
         logFailure(error);

@@ -36,7 +36,7 @@ class DiagnosticsTest {
   }
 
   @Test
-  void theReasonHasEachCauseOnce() {
+  void aDetailedReasonHasEachCauseOnce() {
     Throwable refused = new IOException("refused");
     Throwable quoting = new IllegalStateException(refused);
     assertEquals("cannot save; caused by: " + quoting, Reasons.withCauses("cannot save", new Exception("cannot save", quoting)));
@@ -48,21 +48,27 @@ class DiagnosticsTest {
   }
 
   @Test
-  void aLongReasonKeepsBothEndsDespiteAnUnprintableCause() throws Exception {
+  void aDetailedReasonKeepsBothEndsDespiteAnUnprintableCause() throws Exception {
     Exception unprintable = new Exception() {
       @Override
       public String getMessage() {
         throw new IllegalStateException();
       }
     };
+    Exception error = new Exception(new IOException("refused", unprintable));
+    String reason = Reasons.shorten(Reasons.withCauses("query" + "\ud83d\ude00".repeat(2000), error), 1024, "~");
+    assertTrue(reason.matches("query\\x{1f600}+~\\x{1f600}+; caused by: java.io.IOException: refused"), reason);
+  }
+
+  @Test
+  void byDefaultTheReasonIsTheTextOfTheRejection() throws Exception {
     Queue queue = BROKER.createQueue("reasons", 1);
     queue.subscribe(new Subscription("s"), message -> {
-      throw new RejectException("query" + "\ud83d\ude00".repeat(2000), new IOException("refused", unprintable));
+      throw new RejectException("card_declined", new IOException("secret"));
     });
     String jobId = queue.put(message("a")).jobId();
     await(() -> queue.getJobStatus(jobId, "s").getError() != null);
-    String error = queue.getJobStatus(jobId, "s").getError();
-    assertTrue(error.matches("rejected: query\\x{1f600}+\u2026\\x{1f600}+; caused by: java.io.IOException: refused"), error);
+    assertEquals("rejected: card_declined", queue.getJobStatus(jobId, "s").getError());
   }
 
   @Test
