@@ -169,28 +169,34 @@ tests:
   # Two clusters have the same queue. A task fails on both brokers of staging, and production is behind and has dead letters.
   - interval: 1m
     input_series:
-      - series: hqueue_problem{instance="a",pod="mq-0",namespace="staging",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
+      - series: hqueue_session_held{instance="a",pod="mq-0",hqueue_cluster="test",namespace="staging"}
         values: 1x20
-      - series: hqueue_problem{instance="b",pod="mq-1",namespace="staging",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
+      - series: hqueue_session_held{instance="c",pod="mq-0",hqueue_cluster="live",namespace="shop",team="pay"}
         values: 1x20
-      - series: hqueue_problem{instance="a",pod="mq-0",namespace="staging",kind="behind",severity="notice",queue="q",subscriber="s"}
+      - series: hqueue_problem{instance="a",pod="mq-0",hqueue_cluster="test",namespace="staging",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
         values: 1x20
-      - series: hqueue_subscriber_notifies{instance="a",pod="mq-0",namespace="staging",queue="q",subscriber="s"}
+      - series: hqueue_problem{instance="b",pod="mq-1",hqueue_cluster="test",namespace="staging",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
         values: 1x20
-      - series: hqueue_problem{instance="c",pod="mq-0",namespace="shop",team="pay",kind="behind",severity="notice",queue="q",subscriber="s"}
+      - series: hqueue_problem{instance="a",pod="mq-0",hqueue_cluster="test",namespace="staging",kind="behind",severity="notice",queue="q",subscriber="s"}
         values: 1x20
-      - series: hqueue_problem{instance="c",pod="mq-0",namespace="shop",team="pay",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+      - series: hqueue_subscriber_notifies{instance="a",pod="mq-0",hqueue_cluster="test",namespace="staging",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_problem{instance="c",pod="mq-0",hqueue_cluster="live",namespace="shop",team="pay",kind="behind",severity="notice",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_problem{instance="c",pod="mq-0",hqueue_cluster="live",namespace="shop",team="pay",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
         values: 1x20
     promql_expr_test:
       - expr: sum without (alertstate, severity, queue, subscriber) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples:
-          - {labels: '{alertname="HQueueTaskFailing", namespace="staging", topic="mail"}', value: 1}
-          - {labels: '{alertname="HQueueSubscriberLagging", namespace="shop", team="pay"}', value: 1}
-          - {labels: '{alertname="HQueueMessagesDeadLettered", namespace="shop", team="pay"}', value: 1}
-  # Long jobs fill every slot. The exports end after four minutes, and the imports hang.
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="test", namespace="staging", topic="mail"}', value: 1}
+          - {labels: '{alertname="HQueueSubscriberLagging", hqueue_cluster="live", namespace="shop", team="pay"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesDeadLettered", hqueue_cluster="live", namespace="shop", team="pay"}', value: 1}
+  # Long jobs fill every slot. The exports end after four minutes, and the imports hang. The optional wait is on.
   - interval: 1m
     input_series:
+      - series: hqueue:wait_for_slow_jobs
+        values: 1x20
       - series: hqueue_problem{instance="b",kind="task_hung",severity="warning",queue="healthy",subscriber="tasks",topic="export"}
         values: _ 1x3 stale
       - series: hqueue_problem{instance="b",kind="workers_full",severity="warning",queue="healthy",subscriber="tasks"}
@@ -207,6 +213,8 @@ tests:
   # A dead letter is left alone, and another comes after 30 minutes. The broker restarts just before a third, so its counter stays at 2.
   - interval: 1m
     input_series:
+      - series: hqueue:alert_on_new_dead_letters
+        values: 1x75
       - series: hqueue_problem{instance="b",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
         values: _x5 1x70
       - series: hqueue_dead_lettered_messages_total{instance="b",queue="q",subscriber="s"}
@@ -225,3 +233,106 @@ tests:
           - {labels: '{letters="new"}', value: 1}
       - {expr: 'count by (letters) (ALERTS{alertstate="firing"})', eval_time: 50m, exp_samples: *old}
       - {expr: 'count by (letters) (ALERTS{alertstate="firing"})', eval_time: 62m, exp_samples: *old-and-new}
+  # The brokers of one cluster differ in `az`, and share a namespace.
+  # A task fails on all of them, a cause and its effect are on different ones, and a problem moves every minute.
+  - interval: 1m
+    input_series:
+      - series: hqueue_session_held{instance="a",az="a",namespace="shop"}
+        values: 1x8
+      - series: hqueue_session_held{instance="b",az="b",namespace="shop"}
+        values: 1x8
+      - series: hqueue_session_held{instance="c",az="c",namespace="shop"}
+        values: 1x8
+      - series: hqueue_problem{instance="a",az="a",namespace="shop",kind="task_failing",severity="warning",queue="everywhere",subscriber="s",topic="t"}
+        values: 1x8
+      - series: hqueue_problem{instance="b",az="b",namespace="shop",kind="task_failing",severity="warning",queue="everywhere",subscriber="s",topic="t"}
+        values: 1x8
+      - series: hqueue_problem{instance="c",az="c",namespace="shop",kind="task_failing",severity="warning",queue="everywhere",subscriber="s",topic="t"}
+        values: 1x8
+      - series: hqueue_problem{instance="a",az="a",namespace="shop",kind="task_failing",severity="warning",queue="cause",subscriber="s",topic="t"}
+        values: 1x8
+      - series: hqueue_problem{instance="b",az="b",namespace="shop",kind="dead_letters",severity="warning",queue="cause",subscriber="s"}
+        values: 1x8
+      - series: hqueue_problem{instance="a",az="a",namespace="shop",kind="task_failing",severity="warning",queue="moves",subscriber="s",topic="t"}
+        values: 1 stale _ 1 stale _ 1 stale _
+      - series: hqueue_problem{instance="b",az="b",namespace="shop",kind="task_failing",severity="warning",queue="moves",subscriber="s",topic="t"}
+        values: _ 1 stale _ 1 stale _ 1 stale
+      - series: hqueue_problem{instance="c",az="c",namespace="shop",kind="task_failing",severity="warning",queue="moves",subscriber="s",topic="t"}
+        values: _ _ 1 stale _ 1 stale _ 1
+    promql_expr_test:
+      - expr: sum without (alertstate, severity, subscriber) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="HQueueTaskFailing", namespace="shop", queue="everywhere", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", namespace="shop", queue="cause", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", namespace="shop", queue="moves", topic="t"}', value: 1}
+  # The brokers of one cluster differ in `namespace`.
+  # A task fails on all of them, a cause and its effect are on different ones, and a problem moves every minute.
+  - interval: 1m
+    input_series:
+      - series: hqueue_session_held{instance="a",namespace="a"}
+        values: 1x8
+      - series: hqueue_session_held{instance="b",namespace="b"}
+        values: 1x8
+      - series: hqueue_session_held{instance="c",namespace="c"}
+        values: 1x8
+      - series: hqueue_problem{instance="a",namespace="a",kind="task_failing",severity="warning",queue="everywhere",subscriber="s",topic="t"}
+        values: 1x8
+      - series: hqueue_problem{instance="b",namespace="b",kind="task_failing",severity="warning",queue="everywhere",subscriber="s",topic="t"}
+        values: 1x8
+      - series: hqueue_problem{instance="c",namespace="c",kind="task_failing",severity="warning",queue="everywhere",subscriber="s",topic="t"}
+        values: 1x8
+      - series: hqueue_problem{instance="a",namespace="a",kind="task_failing",severity="warning",queue="cause",subscriber="s",topic="t"}
+        values: 1x8
+      - series: hqueue_problem{instance="b",namespace="b",kind="dead_letters",severity="warning",queue="cause",subscriber="s"}
+        values: 1x8
+      - series: hqueue_problem{instance="a",namespace="a",kind="task_failing",severity="warning",queue="moves",subscriber="s",topic="t"}
+        values: 1 stale _ 1 stale _ 1 stale _
+      - series: hqueue_problem{instance="b",namespace="b",kind="task_failing",severity="warning",queue="moves",subscriber="s",topic="t"}
+        values: _ 1 stale _ 1 stale _ 1 stale
+      - series: hqueue_problem{instance="c",namespace="c",kind="task_failing",severity="warning",queue="moves",subscriber="s",topic="t"}
+        values: _ _ 1 stale _ 1 stale _ 1
+    promql_expr_test:
+      - expr: sum without (alertstate, severity, subscriber) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="HQueueTaskFailing", queue="everywhere", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", queue="cause", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", queue="moves", topic="t"}', value: 1}
+  # By default, a hung task and full workers each raise their alert after 2 minutes.
+  - interval: 1m
+    input_series:
+      - series: hqueue_problem{instance="b",kind="task_hung",severity="warning",queue="q",subscriber="s",topic="t"}
+        values: 1x5
+      - series: hqueue_problem{instance="b",kind="workers_full",severity="warning",queue="q",subscriber="s"}
+        values: 1x5
+    promql_expr_test:
+      - expr: sum without (alertstate, severity, subscriber) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="HQueueJobsNotRunning", kind="task_hung", queue="q", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueJobsNotRunning", kind="workers_full", queue="q"}', value: 1}
+  # The optional wait does not delay the alert for workers that are full while no task seems to hang.
+  - interval: 1m
+    input_series:
+      - series: hqueue:wait_for_slow_jobs
+        values: 1x5
+      - series: hqueue_problem{instance="b",kind="workers_full",severity="warning",queue="q",subscriber="s"}
+        values: 1x5
+    promql_expr_test:
+      - expr: sum without (alertstate, severity, subscriber) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="HQueueJobsNotRunning", kind="workers_full", queue="q"}', value: 1}
+  # By default, later dead letters raise no second alert.
+  - interval: 1m
+    input_series:
+      - series: hqueue_problem{instance="b",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+        values: 1x30
+      - series: hqueue_dead_letters{instance="b",queue="q",subscriber="s"}
+        values: 1x20 2x10
+    promql_expr_test:
+      - expr: sum without (alertstate, severity, subscriber) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="HQueueMessagesDeadLettered", queue="q"}', value: 1}

@@ -107,28 +107,30 @@ groups:
         annotations:
           summary: Broker {{ $labels.instance }} keeps receiving invalid credentials
   # The brokers decide what is a problem, and these rules present that.
-  # - They keep firing for a while, so that an alert lasts while partitions move and brokers restart.
+  # - They drop the labels that tell brokers apart and keep firing for a while, so that an alert lasts while partitions move and brokers restart.
   # - A cause comes before its effects, whose rules look it up in ALERTS and stay quiet.
-  # - They name the labels that they drop or ignore. All others, such as `namespace`, stay on the alert and keep clusters apart.
-  #   If you add a label to the rules instead of the scrape targets, also add it to each `ignoring`.
+  # - A cluster is the targets that have the same `job` and the same optional label `hqueue_cluster`.
+  # - An optional rule is off until you record the series that it names. docs/alerts.md shows how.
   # - The kinds `incomplete` and `other` have no series.
   - name: hqueue-problems
     interval: 15s
     rules:
-      # The problems of each cluster, and two more kinds of facts about its subscribers.
-      # If your brokers differ in another label, add it to this list, or each broker raises its own alert.
-      - record: hqueue:condition
+      # The clusters whose brokers differ in `namespace` or `team`. Looking back an hour keeps this steady while brokers restart.
+      - record: hqueue:mixed_labels
         expr: >-
-          max without (instance, broker, host, hostname, node, zone, pod, pod_name, pod_ip, kubernetes_node, kubernetes_pod_name,
-            pod_template_hash, controller_revision_hash, statefulset_kubernetes_io_pod_name, apps_kubernetes_io_pod_index) (
-            hqueue_problem
-            or label_replace(hqueue_subscriber_notifies, "kind", "notifies", "", "")
-            or label_replace(increase(hqueue_dead_lettered_messages_total[10m]) > 0 or delta(hqueue_dead_letters[10m]) > 0,
-              "kind", "new_letters", "", ""))
+          count by (job, hqueue_cluster) (
+            group by (job, hqueue_cluster, namespace, team) (last_over_time(hqueue_session_held[1h]))) > 1
+      # The problems of each cluster. They keep `namespace` and `team`, unless that would split the cluster's alerts.
+      - record: hqueue:problem
+        expr: >-
+          max by (job, hqueue_cluster, namespace, team, kind, severity, queue, subscriber, topic) (
+            hqueue_problem unless on (job, hqueue_cluster) hqueue:mixed_labels)
+          or max by (job, hqueue_cluster, kind, severity, queue, subscriber, topic) (
+            hqueue_problem and on (job, hqueue_cluster) hqueue:mixed_labels)
       # To get one notification when many tasks fail, group by `alertname` and `queue` in Alertmanager.
       # Dead letters that remain after the repair raise their own alert.
       - alert: HQueueTaskFailing
-        expr: max without (kind, severity) (hqueue:condition{kind="task_failing", severity!="notice"})
+        expr: max by (job, hqueue_cluster, namespace, team, queue, subscriber, topic) (hqueue:problem{kind="task_failing", severity!="notice"})
         for: 90s
         keep_firing_for: 3m
         labels: {severity: warning}
@@ -136,17 +138,20 @@ groups:
           summary: Task {{ $labels.topic }} of queue {{ $labels.queue }} keeps failing
       - alert: HQueueJobsNotRunning
         expr: >-
-          max without (severity) (
-            hqueue:condition{kind=~"no_subscriber|task_unknown"} or hqueue:condition{kind="waiting", subscriber="tasks"}
-            or (hqueue:condition{kind="workers_full"} unless ignoring (kind, topic) hqueue:condition{kind="task_hung"}))
+          max by (job, hqueue_cluster, namespace, team, kind, queue, subscriber, topic) (
+            hqueue:problem{kind=~"no_subscriber|task_unknown"} or hqueue:problem{kind="waiting", subscriber="tasks"}
+            or (hqueue:problem{kind=~"task_hung|workers_full"} unless on (job, hqueue_cluster, queue, subscriber)
+              (hqueue:problem{kind="task_hung"} and on () hqueue:wait_for_slow_jobs)))
         for: 2m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations: &jobs-not-running
           summary: Jobs of queue {{ $labels.queue }}{{ with $labels.topic }} for task {{ . }}{{ end }} do not run ({{ $labels.kind }})
-      # This is a guess from earlier run times, so jobs that only have more to do get time to finish.
+      # Optional. `task_hung` is a guess from earlier run times, so this gives jobs that only have more to do time to finish.
       - alert: HQueueJobsNotRunning
-        expr: max without (severity) (hqueue:condition{kind="task_hung"})
+        expr: >-
+          max by (job, hqueue_cluster, namespace, team, queue, subscriber, topic) (hqueue:problem{kind="task_hung"})
+          and on () hqueue:wait_for_slow_jobs
         for: 10m
         keep_firing_for: 3m
         labels: {severity: warning, kind: task_hung}
@@ -154,8 +159,8 @@ groups:
       # `failing` means that nothing succeeds any more, so this also follows the warning about a task.
       - alert: HQueueSubscriptionStuck
         expr: >-
-          max without (kind, severity, topic) (label_replace(
-            hqueue:condition{kind=~"broken|blocked|failing", severity!="notice"}, "state", "$1", "kind", "(.*)"))
+          max by (job, hqueue_cluster, namespace, team, queue, subscriber, state) (label_replace(
+            hqueue:problem{kind=~"broken|blocked|failing", severity!="notice"}, "state", "$1", "kind", "(.*)"))
         for: 2m
         keep_firing_for: 3m
         labels: {severity: critical}
@@ -163,13 +168,12 @@ groups:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is {{ $labels.state }}
       - alert: HQueueMessagesHeldBack
         expr: >-
-          max without (kind, severity) (label_replace(
-            ((hqueue:condition{kind=~"waiting|retrying", severity!="notice"}
-                or ignoring (kind, severity, topic) hqueue:condition{kind="keys_failing", severity!="notice"})
-              unless ignoring (alertname, alertstate, kind, severity, state, topic)
-                ALERTS{alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck)"})
-            or (hqueue:condition{kind=~"paused|task_paused|disabled"}
-              unless ignoring (kind, severity, topic) hqueue:condition{kind="notifies"}),
+          max by (job, hqueue_cluster, namespace, team, cause, queue, subscriber, topic) (label_replace(
+            ((hqueue:problem{kind=~"waiting|retrying", severity!="notice"}
+                or on (job, hqueue_cluster, queue, subscriber) hqueue:problem{kind="keys_failing", severity!="notice"})
+              unless on (job, hqueue_cluster, queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck)"})
+            or (hqueue:problem{kind=~"paused|task_paused|disabled"}
+              unless on (job, hqueue_cluster, queue, subscriber) hqueue_subscriber_notifies),
             "cause", "$1", "kind", "(.*)"))
           or hqueue_held_back{cause=~"held|memory"}
         for: 15m
@@ -182,10 +186,10 @@ groups:
             {{- with $labels.subscriber }} for subscriber {{ . }}{{ end }}{{ with $labels.topic }}, topic {{ . }}{{ end }}
       - alert: HQueueSubscriberLagging
         expr: >-
-          max without (kind, severity, topic) (hqueue:condition{kind="behind"})
-          unless ignoring (kind) hqueue:condition{kind="notifies"}
-          unless ignoring (alertname, alertstate, cause, kind, severity, state, topic)
-            ALERTS{alertstate="firing", cause!="task_paused", alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck|MessagesHeldBack)"}
+          max by (job, hqueue_cluster, namespace, team, queue, subscriber) (hqueue:problem{kind="behind"})
+          unless on (job, hqueue_cluster, queue, subscriber) hqueue_subscriber_notifies
+          unless on (job, hqueue_cluster, queue, subscriber) ALERTS{alertstate="firing", cause!="task_paused",
+            alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck|MessagesHeldBack)"}
         for: 5m
         keep_firing_for: 3m
         labels: {severity: warning}
@@ -194,61 +198,63 @@ groups:
       # One burst of skipped jobs, as after an outage, is a problem for at most 5 minutes. `task_expired` outlasts its cause by an hour.
       - alert: HQueueJobsExpiring
         expr: >-
-          max without (kind, severity, topic) (
-            (hqueue:condition{kind="task_skipping"}
-              unless ignoring (alertname, alertstate, kind, severity) ALERTS{alertname="HQueueTaskFailing"})
-            or (hqueue:condition{kind="task_expired"}
-              unless ignoring (alertname, alertstate, kind, severity, topic)
+          max by (job, hqueue_cluster, namespace, team, queue, subscriber) (
+            (hqueue:problem{kind="task_skipping"}
+              unless on (job, hqueue_cluster, queue, subscriber, topic) ALERTS{alertname="HQueueTaskFailing"})
+            or (hqueue:problem{kind="task_expired"}
+              unless on (job, hqueue_cluster, queue, subscriber)
                 last_over_time(ALERTS{alertname="HQueueTaskFailing", alertstate="firing"}[1h])))
-          unless ignoring (alertname, alertstate, kind, severity, topic) ALERTS{alertname="HQueueJobsNotRunning"}
+          unless on (job, hqueue_cluster, queue, subscriber) ALERTS{alertname="HQueueJobsNotRunning"}
         for: 6m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Jobs of queue {{ $labels.queue }} are skipped, because they are past their task's expiry
       - alert: HQueueEndpointsFailing
-        expr: max without (kind, severity, queue, subscriber, topic) (hqueue:condition{kind="endpoints_failing"})
+        expr: max by (job, hqueue_cluster, namespace, team) (hqueue:problem{kind="endpoints_failing"})
         for: 2m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Over a fifth of the subscribers with --notify are failing
       - alert: HQueueMessagesExpiredUnread
-        expr: max without (kind, severity, topic) (hqueue:condition{kind="expired", severity!="notice"})
+        expr: max by (job, hqueue_cluster, namespace, team, queue, subscriber) (hqueue:problem{kind="expired", severity!="notice"})
         keep_firing_for: 3m
         labels: {severity: critical}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} lost messages to expiry
       - alert: HQueueMessagesDeadLettered
         expr: >-
-          max without (kind, severity, topic) (hqueue:condition{kind="dead_letters", severity!="notice"})
-          unless ignoring (alertname, alertstate, severity, state, topic) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}
+          max by (job, hqueue_cluster, namespace, team, queue, subscriber) (hqueue:problem{kind="dead_letters", severity!="notice"})
+          unless on (job, hqueue_cluster, queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}
         for: 1m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters
-      # The alert above lasts as long as any letter, so it cannot tell of those that come after it has fired.
+      # Optional. The alert above lasts as long as any letter, so it cannot tell of those that come after it has fired.
       - alert: HQueueMessagesDeadLettered
         expr: >-
-          max without (kind) (hqueue:condition{kind="new_letters"})
-          and ignoring (kind, severity, topic) hqueue:condition{kind="dead_letters", severity!="notice"}
-          and ignoring (alertname, alertstate, severity)
+          max by (job, hqueue_cluster, namespace, team, queue, subscriber) (hqueue:problem{kind="dead_letters", severity!="notice"})
+          and on () hqueue:alert_on_new_dead_letters
+          and on (job, hqueue_cluster, queue, subscriber)
+            (increase(hqueue_dead_lettered_messages_total[10m]) > 0 or delta(hqueue_dead_letters[10m]) > 0)
+          and on (job, hqueue_cluster, queue, subscriber)
             ALERTS{alertname="HQueueMessagesDeadLettered", alertstate="firing", letters=""} offset 10m
-          unless ignoring (alertname, alertstate, severity, state, topic) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}
+          unless on (job, hqueue_cluster, queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}
         for: 1m
         keep_firing_for: 3m
         labels: {severity: warning, letters: new}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has new dead letters
       - alert: HQueueDeadLettersExpiring
-        expr: max without (kind, severity, topic) (hqueue:condition{kind="letters_expiring"})
+        expr: max by (job, hqueue_cluster, namespace, team, queue, subscriber) (hqueue:problem{kind="letters_expiring"})
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters that expire within an hour
       - alert: HQueueQueueNearlyFull
-        expr: max without (kind, severity, subscriber, topic) (hqueue:condition{kind="nearly_full"})
+        expr: max by (job, hqueue_cluster, namespace, team, queue) (hqueue:problem{kind="nearly_full"})
         for: 1m
         keep_firing_for: 3m
         labels: {severity: warning}
