@@ -1,6 +1,7 @@
 """Measures HQueue beside job queues, and prints Markdown. Exits with 1 if a measurement is void."""
 
 import argparse
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -10,9 +11,9 @@ from cases import STAGES
 from paths import DATA, INSTALLED, SOURCE
 from processes import Processes
 from rounds import Rounds
-from systems import SYSTEMS, System
+from systems import SYSTEMS, System, with_other_builds
 
-# The fewest rounds for which a ratio's range leaves out the lowest and the highest.
+# With five rounds, two disturbed ones do not decide the median.
 DEFAULT_ROUNDS = 5
 # A few dozen jobs per measurement show that a system works.
 SHORT_SCALE = 0.1
@@ -27,17 +28,26 @@ def parse_systems(text: str) -> list[System]:
     return [system for system in SYSTEMS if system.name in names]
 
 
+def parse_build(text: str) -> Path:
+    build = Path(text)
+    if not (build.is_file() and os.access(build, os.X_OK)):
+        raise argparse.ArgumentTypeError(f"there is no broker at {build}")
+    return build
+
+
 def parse_options() -> argparse.Namespace:
     names = ", ".join(system.name for system in SYSTEMS)
     parser = argparse.ArgumentParser("bench/run job-queues", description=__doc__, epilog="The broker is $HQUEUE_BIN, or the release build.")
     parser.add_argument("--systems", type=parse_systems, default=SYSTEMS, metavar="LIST", help=f"some of {names}; default: all")
     parser.add_argument("--history", action="store_true", help="compare HQueue with itself under `--history none`, instead of with peers")
+    parser.add_argument("--other", type=parse_build, action="append", default=[], metavar="PATH", help="another build of hqueue; repeatable")
     parser.add_argument("--rounds", type=int, metavar="N", help=f"default: {DEFAULT_ROUNDS}, or 1 with --short")
     parser.add_argument("--scale", type=float, metavar="FACTOR", help=f"make each measurement this many times as long, up to {MAX_SCALE}")
     parser.add_argument("--short", action="store_true", help="a smoke test; its figures mean nothing")
     parser.add_argument("--json", type=Path, default=INSTALLED / "rounds.json", metavar="FILE", help="every round; default: %(default)s")
     parser.add_argument("--dir", type=Path, default=DATA, help="where the servers keep their data; default: %(default)s")
     options = parser.parse_args()
+    options.systems = [side for system in options.systems for side in with_other_builds(system, options.other)]
     if options.history:
         own = [system for system in options.systems if system.store.is_hqueue]
         options.systems = [side for system in own for side in (system, system.without_history())]

@@ -5,19 +5,17 @@ import json
 import os
 import sys
 from dataclasses import asdict, replace
-from functools import partial
 from pathlib import Path
 
 import tables
 from cases import END_TO_END_EMPTY, end_to_end_rate, enqueue_rate
-from main import install
+from main import install, parse_build
 from paths import DATA, INSTALLED
 from processes import Processes
 from results import Results
 from rounds import Rounds
-from servers import Servers
 from shape_contenders import DelayedJobs, Fleet, Shape, SlowJobs
-from systems import HQUEUE, HQUEUE_ON_POSTGRES, SYNCED_REDIS, System, go, node
+from systems import HQUEUE, HQUEUE_ON_POSTGRES, SYNCED_REDIS, System, go, node, with_other_builds
 from tables import Column
 from wording import MIN_ROUNDS
 
@@ -71,7 +69,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser("bench/run shapes", description=__doc__, epilog=epilog)
     parser.add_argument("shapes", nargs="*", default=shapes, metavar="SHAPE", help=f"some of {', '.join(shapes)}; default: all")
     parser.add_argument("--systems", default=",".join(systems), metavar="LIST", help="default: %(default)s")
-    parser.add_argument("--other", type=Path, action="append", default=[], metavar="PATH", help="another build of hqueue; repeatable")
+    parser.add_argument("--other", type=parse_build, action="append", default=[], metavar="PATH", help="another build of hqueue; repeatable")
     parser.add_argument("--rounds", type=int, default=MIN_ROUNDS, metavar="N", help="default: %(default)s")
     parser.add_argument("--scale", type=float, default=1, metavar="FACTOR", help="make each measurement this many times as long")
     parser.add_argument("--no-install", action="store_true", help="use the programs and SDKs that the last run installed")
@@ -87,21 +85,7 @@ def parse_options() -> argparse.Namespace:
         parser.error(f"there is no directory {options.json.parent}")
     if RUST_WORKER and not os.access(RUST_WORKER, os.X_OK):
         parser.error(f"there is no Rust worker at {RUST_WORKER}")
-    for build in options.other:
-        if not (build.is_file() and os.access(build, os.X_OK)):
-            parser.error(f"there is no broker at {build}")
     return options
-
-
-def with_other_builds(system: System, builds: list[Path]) -> list[System]:
-    if not system.store.is_hqueue:
-        return [system]
-    start = Servers.hqueue_on_postgres if system.store.is_on_postgres else Servers.hqueue
-    systems = [system]
-    for number, build in enumerate(builds, start=1):
-        store = replace(system.store, url=partial(start, build=build.resolve()))
-        systems.append(replace(system, name=f"{system.name}-other-{number}", title=f"{system.title}, {build}", store=store))
-    return systems
 
 
 def systems_of(shape: Shape, names: list[str], other_builds: list[Path]) -> list[System]:

@@ -3,6 +3,8 @@
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
 
 from paths import INSTALLED, SOURCE
 from servers import Servers
@@ -51,6 +53,17 @@ class System:
         if self.program.language not in ("python", other.program.language):
             return False
         return self.store.is_hqueue and not other.store.is_hqueue and self.store.is_on_postgres == other.store.is_on_postgres
+
+
+def with_other_builds(system: System, builds: list[Path]) -> list[System]:
+    if not system.store.is_hqueue:
+        return [system]
+    start = Servers.hqueue_on_postgres if system.store.is_on_postgres else Servers.hqueue
+    systems = [system]
+    for number, build in enumerate(builds, start=1):
+        store = replace(system.store, url=partial(start, build=build.resolve()))
+        systems.append(replace(system, name=f"{system.name}-other-{number}", title=f"{system.title}, {build}", store=store))
+    return systems
 
 
 def python(file: str) -> Program:

@@ -5,8 +5,6 @@ import statistics
 
 # Fewer rounds cannot show whether they agree.
 MIN_ROUNDS = 3
-# From this many rounds on, three are left without the lowest and the highest.
-MIN_ROUNDS_TO_TRIM = 5
 
 
 def rounded(value: float) -> str:
@@ -22,7 +20,4 @@ def ratio(values: list[float]) -> str:
     """Gives the median and the range of one ratio per round."""
     if len(values) < MIN_ROUNDS:
         return ""
-    values = sorted(values)
-    if len(values) >= MIN_ROUNDS_TO_TRIM:
-        values = values[1:-1]
-    return f"{rounded(statistics.median(values))} ({rounded(values[0])} to {rounded(values[-1])})"
+    return f"{rounded(statistics.median(values))} ({rounded(min(values))} to {rounded(max(values))})"
