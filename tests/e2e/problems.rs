@@ -43,7 +43,8 @@ const SCRIPTS: &[(&str, &str)] = &[
 ];
 const OF_TASKS: [&str; 2] = ["task_failing", "task_unknown"];
 /// These begin only after a minute, so `problems.rs` and `alerts` in `broker/src/simulation` provoke them.
-const SIMULATED: [&str; 5] = ["lagging", "behind", "workers_full", "task_hung", "task_skipping"];
+/// `broker/src/problem/tests.rs` has the last.
+const SIMULATED: [&str; 6] = ["lagging", "behind", "workers_full", "task_hung", "task_skipping", "tasks_slow"];
 /// A kind and its queue.
 const OF_STORE: [(&str, &str); 7] = [
     ("nearly_full", "full"),

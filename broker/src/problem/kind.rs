@@ -96,6 +96,7 @@ kinds! {
     NearlyFull "nearly_full" Notice,
     LettersExpiring "letters_expiring" Notice,
     TaskSkipping "task_skipping" Notice,
+    TasksSlow "tasks_slow" Notice,
     Behind "behind" Notice,
     Lagging "lagging" Notice,
     Disabled "disabled" Notice,

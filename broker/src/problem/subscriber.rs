@@ -156,7 +156,6 @@ fn of_hung_workers(
     ready_age: Duration,
 ) -> Option<TProblem> {
     let hangs = || known.iter().filter(|problem| Kind::of(problem) == Kind::TaskHung);
-    // A problem without a topic is about several tasks.
     let takes_hung_task = |worker: &TWorkerStatus| {
         hangs().any(|problem| problem.topic.as_ref().zip(worker.tasks.as_ref()).is_none_or(|(task, tasks)| tasks.contains(task)))
     };

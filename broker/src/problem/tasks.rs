@@ -38,6 +38,8 @@ pub(super) fn problems(status: &TSubscriptionStatus, findings: &Findings, mut wa
 }
 
 /// A dependency that stops answering holds up many tasks, of which none need have half of the slots.
+///
+/// 0.1.5 did not report this, and its alert rules match `task_hung` at any severity. So it is a notice with a kind of its own.
 fn hung_together(status: &TSubscriptionStatus, findings: &Findings) -> Option<TProblem> {
     let has_ready = status.workload.as_ref().is_some_and(|jobs| jobs.ready > Some(0));
     let has_full_worker = status.workers.iter().flatten().any(|worker| worker.full_ms.is_some());
@@ -49,7 +51,7 @@ fn hung_together(status: &TSubscriptionStatus, findings: &Findings) -> Option<TP
     }
     let summary = format!("several tasks seem to hang in {overdue} of {slots} slots: their jobs take far longer than before");
     let advice = "; `jobs` lists them, so look for a dependency that they share";
-    Some(TProblem { detail: Some(advice.to_owned()), ..Kind::TaskHung.problem(summary) })
+    Some(TProblem { detail: Some(advice.to_owned()), ..Kind::TasksSlow.problem(summary) })
 }
 
 struct Task<'a> {

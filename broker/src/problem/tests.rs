@@ -215,14 +215,15 @@ fn workers_are_also_full_if_a_task_hangs_in_their_slots() {
 }
 
 #[test]
-fn tasks_that_hang_together_are_one_problem() {
+fn tasks_that_hang_together_are_only_a_notice() {
     let mut trend = TaskTrend { overdue: 5, ..TaskTrend::default() };
     trend.run_times.note(100, Duration::from_secs(1));
     let found = |slots| {
         let tasks = ["mail", "export", "code"].map(|topic| (topic, TaskFindings { trend, slots, ..TaskFindings::default() }));
         of_tasks(with_workers(3, vec![full_worker("busy", "mail")]), &tasks).iter().map(Kind::of).collect::<Vec<_>>()
     };
-    assert_eq!(found(16), [Kind::TaskHung, Kind::WorkersFull]);
+    assert_eq!(found(16), [Kind::TasksSlow, Kind::Lagging]);
+    assert!(found(16).iter().all(|kind| kind.usual_severity() == Severity::Notice), "the check passes, as in 0.1.5");
     assert_eq!(found(32), [Kind::Lagging]);
 }
 
