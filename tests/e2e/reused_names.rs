@@ -80,3 +80,17 @@ fn a_subscriber_that_narrows_its_match_still_gets_its_own_letters() {
     run(&broker, "dlq redrive q s --yes");
     assert_eq!(receiver.bodies(), ["acme", "globex"]);
 }
+
+#[test]
+fn the_letters_of_a_renamed_key_are_redriven_under_the_earlier_match() {
+    let broker = start();
+    let acme = recreate(&broker, "--match hq-key=acme-inc");
+    broker.run(&words("dlq redrive q s --key acme --yes")).refused(1, &["give it the earlier match"]);
+    run(&broker, "set_subscriber q s --match hq-key=acme");
+    run(&broker, "dlq redrive q s --key acme --yes");
+    run(&broker, "set_subscriber q s --match hq-key=acme-inc");
+    run(&broker, "put q --topic t --key acme-inc later");
+    acme.wait_for(2);
+    assert_eq!(acme.bodies(), ["acme", "later"]);
+    assert_eq!(values(&letters(&broker, "q", "s")), ["globex"]);
+}

@@ -17,8 +17,8 @@ use crate::catalog::{RetryMark, letter_format};
 use crate::subscription::Subscription;
 
 /// Follows "because".
-pub(super) const WHY_LEFT_OUT: &str =
-    "they belong to an earlier subscriber of this name, and the present one's match excludes them";
+pub(super) const WHY_LEFT_OUT: &str = "they belong to an earlier subscriber of this name, and the present one's match excludes them \
+     (if they are its own, give it the earlier match while you redrive)";
 
 /// The subscriber to which letters are about to be sent.
 #[derive(Debug)]
