@@ -72,8 +72,8 @@ def attempts(name: str, only_unsuccessful: bool = False) -> list[dict[str, Any]]
     If the reply has a `next_cursor`, pass it as `cursor=` to get the next page. Add `id=` with a `webhook-id` to follow one event.
     GET events/partitions/{partition}/messages/{id} returns the event that a call carried.
 
-    While an endpoint accepts no connection, each try to connect is listed for only one of the waiting events. The others have the
-    cause in their state. A request that broke on a reused connection is listed as a failure, since the customer may have got it.
+    While an endpoint accepts no connection, only the first failure is listed, and the waiting events have the cause in their state.
+    `outcome=cut_off` lists the further tries, and the requests that broke on a reused connection, which the customer may have got.
     After a crash of the broker, the list can lack a request that the customer has received.
     """
     outcomes = "&outcome=failed,rejected,busy" if only_unsuccessful else ""

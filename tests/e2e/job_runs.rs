@@ -78,25 +78,28 @@ fn a_retried_letter_that_was_deferred_does_not_show_its_old_error() {
 }
 
 #[test]
-fn a_run_that_was_cut_off_is_listed_and_is_no_attempt() {
+fn a_run_that_was_cut_off_is_listed_on_request_and_is_no_attempt() {
     let mut broker = start(&["--history", "ttl"]);
     let mut worker = Stream::worker(&broker, "s", 1, &["report"]);
     let job = enqueue(&broker, "report", "a");
     worker.pushes();
     worker.write(&TConsumerFrame::new(None, true, None, None, None));
     worker.0.shutdown(std::net::Shutdown::Write).unwrap();
-    wait("the run is listed", PATIENCE, || !attempts(&broker, &["--id", &job]).is_empty());
+    wait("the run is listed", PATIENCE, || !attempts(&broker, &["--outcome", "cut_off"]).is_empty());
     for is_restarted in [false, true] {
         if is_restarted {
             broker.stop();
             broker.restart();
         }
-        let listed = attempts(&broker, &["--id", &job]);
+        assert_eq!(attempts(&broker, &[]), [] as [Value; 0]);
+        assert_eq!(attempts(&broker, &["--id", &job]), [] as [Value; 0]);
+        let listed = attempts(&broker, &["--id", &job, "--outcome", "cut_off"]);
         let [run] = &listed[..] else { panic!("{listed:?}") };
         assert_eq!(json!([run["outcome"], run["topic"], run["attempt"]]), json!(["cut_off", "report", 1]));
         assert_eq!(attempts(&broker, &["--outcome", "cut_off"]), listed);
         assert_eq!(attempts(&broker, &["--outcome", "busy,failed"]), [] as [Value; 0]);
-        assert!(explained(&broker, &job).contains("the worker stopped before the job had finished"));
+        let explanation = broker.run(&["explain", "q", &job, "--format", "json"]).text().to_owned();
+        assert!(explanation.contains("the worker stopped before the job") && !explanation.contains("cut_off"), "{explanation}");
         let status = status(&broker, &job);
         assert_eq!(json!([status["state"], status["attempts"], status["error"]]), json!(["queued", 0, null]));
     }
@@ -157,7 +160,7 @@ fn the_successes_of_a_task_are_exactly_the_calls_that_carried_it() {
             assert!(calls.iter().flatten().any(|message| *message == (id.clone(), "rare".to_owned())), "{attempt}");
         }
         for (flags, last_title) in
-            [(&[][..], "ERROR"), (&["--job-ids"], "TOPIC"), (&["--task", "rare", "--outcome", "delivered"], "TOPIC")]
+            [(&[][..], "ERROR"), (&["--job-ids"], "TOPIC"), (&["--task", "rare", "--outcome", "delivered"], "ERROR")]
         {
             let table = String::from_utf8(broker.run(&[&["attempts", "q", "s"], flags].concat()).out).unwrap();
             assert!(table.lines().next().unwrap().ends_with(last_title), "{table}");

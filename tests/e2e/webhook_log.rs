@@ -7,6 +7,8 @@ use hqueue_tests::webhook::{Receiver, status};
 use hqueue_tests::{Broker, PATIENCE, free_port, wait};
 use serde_json::{Value, json};
 
+const CUT_OFF: [&str; 2] = ["--outcome", "cut_off"];
+const EVERY_OUTCOME: [&str; 2] = ["--outcome", "delivered,failed,rejected,busy,cut_off"];
 const QUICK: [(&str, &str); 2] = [("retry-min", "10ms"), ("retry-max", "20ms")];
 
 fn pushing_to(url: &str, options: &[(&str, &str)]) -> Broker {
@@ -30,20 +32,35 @@ fn give_up(broker: &Broker) -> Vec<String> {
     letters(broker, "q", "s").iter().map(|letter| text(&letter["last_error"]).to_owned()).collect()
 }
 
+fn cut_off_of(broker: &Broker, id: &str) -> Vec<Value> {
+    attempts(broker, &["--outcome", "cut_off", "--id", id])
+}
+
 fn summary(attempts: &[Value]) -> Value {
     attempts.iter().map(|attempt| json!([attempt["outcome"], attempt["status"], attempt["attempt"]])).collect()
 }
 
 #[test]
-fn each_failed_try_to_connect_is_listed_and_costs_no_attempt() {
+fn only_the_first_refused_connection_is_a_failure() {
+    let broker = pushing_to(&unreachable_url(), &[]);
+    let job = put(&broker, 0);
+    wait("the outage is established", PATIENCE, || cut_off_of(&broker, &job).len() >= 5);
+    assert_eq!(summary(&attempts(&broker, &[])), json!([["failed", null, 1]]));
+    assert_eq!(Http::new(&broker).get(&format!("queues/q/jobs/{job}?subscriber=s"))["attempts"], 1);
+    let table = broker.run(&["attempts", "q", "s", "--topic", "t", "--outcome", "delivered,failed"]).text().to_owned();
+    assert!(table.lines().next().unwrap().trim_end().ends_with("ERROR"), "{table}");
+}
+
+#[test]
+fn each_failed_try_to_connect_is_listed_on_request_and_costs_no_attempt() {
     for ordering in ["partition", "key", "none"] {
         let broker = pushing_to(&unreachable_url(), &[("ordering", ordering), ("max-attempts", "1")]);
         for job in [put(&broker, 0), put(&broker, 1)] {
-            wait("its tries are listed", PATIENCE, || attempts(&broker, &["--id", &job]).len() >= 3);
+            wait("its tries are listed", PATIENCE, || cut_off_of(&broker, &job).len() >= 3);
         }
-        for attempt in attempts(&broker, &[]) {
+        for attempt in attempts(&broker, &CUT_OFF) {
             assert!(text(&attempt["error"]).contains("cannot connect") && attempt["topic"].is_string(), "{attempt}");
-            assert_eq!(summary(&[attempt]), json!([["failed", null, 1]]));
+            assert_eq!(summary(&[attempt]), json!([["cut_off", null, 1]]));
         }
         let receiver = Receiver::start(|_, _| status("200"));
         Http::new(&broker).send("PATCH", "queues/q/subscribers/s", json!({"addresses": [receiver.url()]})).ok();
@@ -58,7 +75,7 @@ fn an_event_that_was_never_tried_names_the_outage() {
     let broker = pushing_to(&unreachable_url(), &[]);
     put(&broker, 0);
     let second = put(&broker, 0);
-    wait("the outage is established", PATIENCE, || attempts(&broker, &[]).len() >= 3);
+    wait("the outage is established", PATIENCE, || attempts(&broker, &CUT_OFF).len() >= 2);
     let state = Http::new(&broker).get(&format!("queues/q/jobs/{second}?subscriber=s"));
     assert_eq!(json!([state["state"], state["reason"], state["attempts"]]), json!(["queued", "endpoint_away", 0]));
     assert!(text(&state["error"]).contains("cannot connect"), "{state}");
@@ -70,7 +87,7 @@ fn an_event_that_was_never_tried_names_the_outage() {
 
     broker.run(&["set_subscriber", "q", "s", "--give-up-after", "never"]).text();
     let last = put(&broker, 0);
-    wait("the list goes on", PATIENCE, || !attempts(&broker, &["--id", &last]).is_empty());
+    wait("the list goes on", PATIENCE, || !cut_off_of(&broker, &last).is_empty());
 }
 
 #[test]
@@ -101,7 +118,7 @@ fn one_query_finds_every_unsuccessful_call() {
 }
 
 #[test]
-fn a_request_that_is_repeated_on_a_new_connection_is_listed() {
+fn a_request_that_is_repeated_on_a_new_connection_is_listed_on_request() {
     for format in ["raw", "json"] {
         // Only a reused connection is given this second try, and a stalled broker may have closed its idle one.
         let receiver =
@@ -113,10 +130,13 @@ fn a_request_that_is_repeated_on_a_new_connection_is_listed() {
         broker.wait_for_no_lag("q", "s");
         let requests = receiver.requests();
         let broken = requests.iter().skip(1).filter(|request| request.connection == 0).count();
-        let listed = attempts(&broker, &[]);
+        let listed = attempts(&broker, &EVERY_OUTCOME);
         assert_eq!(listed.len(), requests.len(), "{listed:?}");
-        let repeated = attempts(&broker, &["--id", &requests[1].headers["webhook-id"]]);
-        assert_eq!(summary(&repeated), json!([json!(["delivered", 200, 1]), json!(["failed", null, 1])][..=broken]));
+        let was_repeated = |attempt: &Value| attempt["error"].as_str().is_some_and(|error| error.contains("was repeated"));
+        assert!(!attempts(&broker, &[]).iter().any(was_repeated));
+        let repeated = attempts(&broker, &[&EVERY_OUTCOME[..], &["--id", &requests[1].headers["webhook-id"]]].concat());
+        let outcome = if repeated.iter().any(was_repeated) { "cut_off" } else { "failed" };
+        assert_eq!(summary(&repeated), json!([json!(["delivered", 200, 1]), json!([outcome, null, 1])][..=broken]));
         assert!(repeated.iter().all(|attempt| attempt["topic"] == listed[0]["topic"] && attempt["topic"].is_string()));
         // A call that has stalled for a second has freed its messages, and fails in the ordinary way.
         let is_break = |error: &str| error.contains("was repeated") || error.contains("no valid HTTP response");
@@ -124,6 +144,6 @@ fn a_request_that_is_repeated_on_a_new_connection_is_listed() {
 
         broker.stop();
         broker.restart();
-        wait("the list survives a restart", PATIENCE, || attempts(&broker, &[]) == listed);
+        wait("the list survives a restart", PATIENCE, || attempts(&broker, &EVERY_OUTCOME) == listed);
     }
 }

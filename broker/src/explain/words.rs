@@ -166,6 +166,8 @@ fn last_reply<'a>(facts: &'a Facts, letter: &'a Letter) -> &'a str {
 
 fn calls(facts: &Facts) -> Vec<TCallDetails> {
     let detail = |past: &super::facts::Past| match &past.event.what {
+        // These tries were never among the calls, and would crowd out those that the webhook has answered.
+        What::Call(call) if call.is_cut_off() && hqueue_metadata::is_webhook(&call.endpoint) => None,
         What::Call(call) if past.carried => Some(TCallDetails {
             time: Some(past.event.at.to_string()),
             endpoint: Some(call.endpoint.to_string()),

@@ -93,7 +93,7 @@ pub struct Exchange {
     pub succeeded_to: Option<MessageId>,
     /// The topic of the message that has failed, or else of the first one that was not consumed.
     pub topic: Option<Box<str>>,
-    /// The call is given back because its worker has left while it was running a job.
+    /// The call is given back because its worker has left while it was running a job, or it is unsent and only there to be listed.
     pub is_cut_off: bool,
 }
 

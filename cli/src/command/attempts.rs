@@ -27,7 +27,7 @@ pub(crate) struct Attempts {
     subscriber: String,
     /// List only attempts with this outcome.
     ///
-    /// Can be repeated or comma-separated. By default, all outcomes are listed.
+    /// Can be repeated or comma-separated. By default, all outcomes but `cut_off` are listed.
     #[arg(long = "outcome", value_name = "OUTCOME", value_delimiter = ',', ignore_case = true)]
     #[arg(value_parser = PossibleValuesParser::new(["delivered", "failed", "rejected", "busy", "cut_off"]))]
     outcomes: Vec<String>,
@@ -62,8 +62,7 @@ pub(crate) struct Attempts {
 impl Attempts {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         // Scripts take the rest of a line as its error, so the released forms of this command get no further column.
-        let finds_successes = self.topic.is_some() && self.outcomes.iter().any(|name| name.eq_ignore_ascii_case("delivered"));
-        let has_topics = self.id_flag.job_ids || finds_successes;
+        let has_topics = self.id_flag.job_ids;
         let query = TAttemptQuery::new(
             self.outcomes,
             self.partition,
@@ -84,7 +83,7 @@ impl Attempts {
             let details = [">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "ERROR"];
             let topic: &[&str] = if has_topics { &["TOPIC"] } else { &[] };
             let mut table = Table::new(&[&["TIME"], self.id_flag.titles(), &details, topic].concat());
-            attempts.iter().for_each(|attempt| table.row(row(attempt.clone(), self.id_flag, has_topics)));
+            attempts.iter().for_each(|attempt| table.row(row(attempt.clone(), self.id_flag)));
             table.write(&mut io::stdout().lock())?;
             if self.trace {
                 attempts.iter().try_for_each(|attempt| write_trace(&mut io::stdout().lock(), attempt))?;
@@ -113,7 +112,7 @@ fn write_trace(out: &mut impl Write, attempt: &TAttempt) -> io::Result<()> {
     write_stack_trace(out, trace)
 }
 
-fn row(attempt: TAttempt, id_flag: IdFlag, has_topic: bool) -> Vec<String> {
+fn row(attempt: TAttempt, id_flag: IdFlag) -> Vec<String> {
     let text = |text: Option<String>| sanitized(&text.unwrap_or_default(), MAX_ERROR_BYTES);
     let mut cells = vec![hqueue_json::rfc3339(attempt.time_ms.unwrap_or_default())];
     cells.extend(id_flag.cells(attempt.partition, attempt.first, attempt.job_i_d));
@@ -126,6 +125,6 @@ fn row(attempt: TAttempt, id_flag: IdFlag, has_topic: bool) -> Vec<String> {
         text(attempt.endpoint),
         text(attempt.error),
     ]);
-    cells.extend(has_topic.then(|| escaped(attempt.topic.as_deref().unwrap_or_default()).into_owned()));
+    cells.extend(id_flag.job_ids.then(|| escaped(attempt.topic.as_deref().unwrap_or_default()).into_owned()));
     cells
 }

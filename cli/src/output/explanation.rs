@@ -45,8 +45,7 @@ fn write_text(out: &mut impl Write, job: &JobId, explanation: &TExplanation) -> 
 fn write_calls(out: &mut impl Write, standing: &TMessageStanding) -> io::Result<()> {
     let calls = standing.calls.as_deref().unwrap_or_default();
     // A single call is not repeated if the subscriber's row has described it.
-    let has_cut_off = calls.iter().any(|call| call.outcome.as_deref() == Some("cut_off"));
-    let described = usize::from(standing.state.as_deref() != Some("below_checkpoint") && !has_cut_off);
+    let described = usize::from(standing.state.as_deref() != Some("below_checkpoint"));
     if calls.len() <= described {
         return Ok(());
     }

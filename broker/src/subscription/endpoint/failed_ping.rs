@@ -1,7 +1,7 @@
 //! Lists a failed try to connect among the attempts.
 //!
 //! While an endpoint accepts no connection, it is pinged and gets no call. A day of that would leave a single attempt. So each failed
-//! ping is entered as an unsent call of the message that would have been sent next, which counts nothing against that message.
+//! ping is entered as a cut-off call of the message that would have been sent next, which counts nothing against that message.
 
 use std::sync::Arc;
 
@@ -33,6 +33,7 @@ pub async fn list(context: &SenderContext, endpoint: &Endpoint, reason: &str, be
         Ok(batch) if batch.is_redelivery => Arc::clone(&source).cancel(batch),
         Ok(mut batch) => {
             batch.counted = None;
+            batch.exchange.is_cut_off = true;
             batch.exchange.single_began = Some(began);
             Arc::clone(&source).complete(batch, &Outcome::Unsent(reason.to_owned()), Reply::Inconclusive);
         }

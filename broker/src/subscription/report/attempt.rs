@@ -103,7 +103,7 @@ pub struct Attempt {
     pub found: Option<IdPair>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<String>,
-    /// Its worker has left while it was running. The outcome is then `Busy`, because brokers up to 0.1.5 know no further variant.
+    /// See `Call::is_cut_off`. The outcome is then `Busy`, because brokers up to 0.1.5 know no further variant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cut_off: bool,
     /// This is no call. It marks the point from which a broker has not searched its history, and so ends a page.
@@ -194,9 +194,14 @@ pub struct AttemptFilter {
     /// Also searches the stored history. Brokers up to 0.1.4 do not send it.
     #[serde(default)]
     pub reads_history: bool,
-    /// Of the busy calls, only those that were cut off, or only the others. Brokers up to 0.1.5 ignore it.
-    #[serde(default)]
+    /// Of the busy calls, only those that were cut off, or only the others. Brokers up to 0.1.5 ignore it, and never ask for the former.
+    #[serde(default = "omits_cut_off")]
     pub is_cut_off: Option<bool>,
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is the default of an optional field")]
+const fn omits_cut_off() -> Option<bool> {
+    Some(false)
 }
 
 const fn is_older_broker() -> bool {

@@ -9,7 +9,7 @@ use hqueue_protocol::text::shortened;
 
 use super::attempt::{Attempt, AttemptOutcome};
 use super::standing::InFlightCall;
-use crate::subscription::outcome::{AcceptedRequest, BrokenRequest, Exchange, Outcome, UnclearFailure};
+use crate::subscription::outcome::{AcceptedRequest, BrokenRequest, Exchange, Outcome};
 use crate::time::Moment;
 
 /// Errors are cut to this many bytes.
@@ -77,10 +77,10 @@ impl Call {
         let batch_id = exchange.batch_id;
         let topic = exchange.topic;
         let trace = exchange.trace.map(String::from);
-        let (listed, result) = if exchange.is_cut_off && *outcome == Outcome::GivenBack {
-            (Some(AttemptOutcome::Busy), CallResult::NoAnswer(CUT_OFF_ERROR.into()))
-        } else {
-            (AttemptOutcome::of(outcome), CallResult::of(outcome))
+        let (listed, result) = match (exchange.is_cut_off, outcome) {
+            (true, Outcome::GivenBack) => (Some(AttemptOutcome::Busy), CallResult::NoAnswer(CUT_OFF_ERROR.into())),
+            (true, Outcome::Unsent(_)) => (Some(AttemptOutcome::Busy), CallResult::of(outcome)),
+            _ => (AttemptOutcome::of(outcome), CallResult::of(outcome)),
         };
         let details = listed.map(|outcome| Details { outcome, messages, number, began, status, batch_id, topic });
         let attempt = attempts.saturating_add(is_attempt.into());
@@ -120,7 +120,7 @@ impl Call {
         Self { ids: [id..=id].into(), ..Self::ended(flight, &Outcome::Consumed(1), true, &[], exchange) }
     }
 
-    /// A request of this call that was repeated. It is a failure that does not count as an attempt.
+    /// A request of this call that was repeated. It is listed as cut off, and does not count as an attempt.
     pub fn broken_part(&self, request: BrokenRequest) -> Self {
         let BrokenRequest { first, topic, messages, began, .. } = request;
         let is_batch = messages > 1;
@@ -135,9 +135,9 @@ impl Call {
             attempts: own.map_or(0, |details| details.number.saturating_sub(1)),
             is_redelivery: self.is_redelivery,
         };
-        let exchange = Exchange { batch_id: own.and_then(|details| details.batch_id.clone()), topic, ..Exchange::default() };
-        let outcome =
-            Outcome::Doubtful { reason: format!("{}: {BROKEN_ERROR}", self.endpoint), doubt: UnclearFailure::default() };
+        let batch_id = own.and_then(|details| details.batch_id.clone());
+        let exchange = Exchange { batch_id, topic, is_cut_off: true, ..Exchange::default() };
+        let outcome = Outcome::Unsent(format!("{}: {BROKEN_ERROR}", self.endpoint));
         let ids = if is_batch { self.ids.clone() } else { [first..=first].into() };
         Self { ids, ..Self::ended(flight, &outcome, false, &[], exchange) }
     }
@@ -197,15 +197,17 @@ impl Call {
             .map_or(matches!(self.result, CallResult::Busy(_)), |details| details.outcome == AttemptOutcome::Busy)
     }
 
-    /// Whether its worker has left while it was running. It is stored as a busy call without an answer, which 0.1.5 can read and does not
-    /// count either.
+    /// Whether it got no answer and left its messages as they were: its worker has left while it was running, it was a further try to
+    /// connect to a webhook, or its reused connection broke. 0.1.5 did not list or count these, so they are listed only on request.
+    ///
+    /// It is stored as a busy call without an answer, which 0.1.5 can read and does not count either.
     pub fn is_cut_off(&self) -> bool {
         self.is_busy() && matches!(self.result, CallResult::NoAnswer(_))
     }
 
-    /// Returns `None` unless `attempts` lists it.
+    /// Returns `None` unless `attempts` lists it by default.
     pub fn outcome_name(&self) -> Option<&'static str> {
-        self.details.as_ref().map(|details| details.outcome.listed_name(self.is_cut_off()))
+        self.details.as_ref().filter(|_| !self.is_cut_off()).map(|details| details.outcome.listed_name(false))
     }
 
     pub fn began(&self) -> Option<Moment> {
