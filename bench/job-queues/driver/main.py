@@ -40,7 +40,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser("bench/run job-queues", description=__doc__, epilog="The broker is $HQUEUE_BIN, or the release build.")
     parser.add_argument("--systems", type=parse_systems, default=SYSTEMS, metavar="LIST", help=f"some of {names}; default: all")
     parser.add_argument("--history", action="store_true", help="compare HQueue with itself under `--history none`, instead of with peers")
-    parser.add_argument("--other", type=parse_build, action="append", default=[], metavar="PATH", help="another build of hqueue; repeatable")
+    parser.add_argument("--other", type=parse_build, action="append", default=[], metavar="PATH", help="another hqueue; repeatable")
     parser.add_argument("--rounds", type=int, metavar="N", help=f"default: {DEFAULT_ROUNDS}, or 1 with --short")
     parser.add_argument("--scale", type=float, metavar="FACTOR", help=f"make each measurement this many times as long, up to {MAX_SCALE}")
     parser.add_argument("--short", action="store_true", help="a smoke test; its figures mean nothing")

@@ -69,7 +69,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser("bench/run shapes", description=__doc__, epilog=epilog)
     parser.add_argument("shapes", nargs="*", default=shapes, metavar="SHAPE", help=f"some of {', '.join(shapes)}; default: all")
     parser.add_argument("--systems", default=",".join(systems), metavar="LIST", help="default: %(default)s")
-    parser.add_argument("--other", type=parse_build, action="append", default=[], metavar="PATH", help="another build of hqueue; repeatable")
+    parser.add_argument("--other", type=parse_build, action="append", default=[], metavar="PATH", help="another hqueue; repeatable")
     parser.add_argument("--rounds", type=int, default=MIN_ROUNDS, metavar="N", help="default: %(default)s")
     parser.add_argument("--scale", type=float, default=1, metavar="FACTOR", help="make each measurement this many times as long")
     parser.add_argument("--no-install", action="store_true", help="use the programs and SDKs that the last run installed")
