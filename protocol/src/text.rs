@@ -1,7 +1,7 @@
 //! Keywords and lists, parsed the same way in flags, the shell, IDL strings and hand-written znodes.
 
 #[doc(hidden)]
-pub use crate::untrusted::{EXCERPT_SEPARATOR, GAP, printable, shortened};
+pub use crate::untrusted::{EXCERPT_SEPARATOR, GAP, printable, shortened, start_and_end};
 pub use crate::untrusted::{MAX_ERROR_BYTES, escaped, sanitized};
 
 /// Removes surrounding whitespace and the byte order mark that some editors add.

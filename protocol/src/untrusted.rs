@@ -11,6 +11,8 @@ pub const EXCERPT_SEPARATOR: &str = "; response body: ";
 
 /// Stands for the middle of a shortened text.
 pub const GAP: char = '…';
+/// How much of an error's end [`start_and_end`] keeps, which is enough for a last line.
+const END_BYTES: usize = 150;
 const MASK: &str = "***";
 /// The prefix of a signing secret and of a token, each with the least number of characters that follow it.
 const SECRETS: [(&str, usize); 2] = [("whsec_", 1), ("hq_", 43)];
@@ -83,18 +85,40 @@ pub fn shortened(error: &str, max_bytes: usize) -> Cow<'_, str> {
     }
 }
 
+/// Cuts an error that is stored. It keeps all of the first `start_bytes`, because programs select failures by that text, and the last
+/// 150 bytes, which often give the cause. The result has at most 153 bytes more than `start_bytes`.
+///
+/// An excerpt is left out if its separator is, because it could not be hidden without it.
+#[must_use]
+pub fn start_and_end(error: &str, start_bytes: usize) -> Cow<'_, str> {
+    let max_bytes = start_bytes + GAP.len_utf8() + END_BYTES;
+    if error.len() <= max_bytes {
+        return Cow::Borrowed(error);
+    }
+    let text = match error.split_once(EXCERPT_SEPARATOR) {
+        Some((own, _)) if own.len() + EXCERPT_SEPARATOR.len() > start_bytes => own,
+        _ => error,
+    };
+    if text.len() <= max_bytes { Cow::Borrowed(text) } else { without_middle(text, start_bytes, END_BYTES) }
+}
+
 fn ends(text: &str, max_bytes: usize) -> Cow<'_, str> {
     if text.len() <= max_bytes {
         return Cow::Borrowed(text);
     }
     let Some(room) = max_bytes.checked_sub(GAP.len_utf8()) else { return Cow::Borrowed("") };
-    let head = (0..=room / 2).rev().find_map(|end| text.get(..end)).unwrap_or_default();
+    without_middle(text, room / 2, room / 2)
+}
+
+/// The text must be longer than both parts together.
+fn without_middle(text: &str, head_bytes: usize, tail_bytes: usize) -> Cow<'_, str> {
+    let head = (0..=head_bytes).rev().find_map(|end| text.get(..end)).unwrap_or_default();
     let last = |bytes: usize| (text.len() - bytes..text.len()).find_map(|start| text.get(start..)).unwrap_or_default();
-    let tail = last(room / 2);
+    let tail = last(tail_bytes);
     let Some(scheme) = lost_scheme(text, head.len(), text.len() - tail.len()) else {
         return Cow::Owned(format!("{head}{GAP}{tail}"));
     };
-    let left = (room / 2).checked_sub(scheme.len() + GAP.len_utf8());
+    let left = tail_bytes.checked_sub(scheme.len() + GAP.len_utf8());
     Cow::Owned(left.map_or_else(|| format!("{head}{GAP}"), |left| format!("{head}{GAP}{scheme}{GAP}{}", last(left))))
 }
 
@@ -171,6 +195,18 @@ mod tests {
         let error = format!("the last error of this message: {url}");
         assert_eq!(shortened(&error, 43), "the last error of th…https://…x/k3y: no");
         assert!((0..error.len()).all(|max_bytes| shortened(&error, max_bytes).len() <= max_bytes));
+    }
+
+    #[test]
+    fn a_stored_error_keeps_its_whole_start_and_no_excerpt_without_its_separator() {
+        for own_bytes in 0..600 {
+            let own = "x".repeat(own_bytes);
+            let error = format!("{own}{EXCERPT_SEPARATOR}{}", "#".repeat(400));
+            let kept = start_and_end(&error, 300);
+            assert!(kept.len() <= 453 && kept.starts_with(&own[..own_bytes.min(300)]), "{kept}");
+            assert!(!kept.split(EXCERPT_SEPARATOR).next().unwrap().contains('#'), "{kept}");
+            assert_eq!(start_and_end(&kept, 300), kept);
+        }
     }
 
     #[test]

@@ -6,8 +6,8 @@
 //! | `hq-id` | its id there |
 //! | `hq-topic` | its topic there |
 //! | `hq-attempts` | how often it was tried |
-//! | `hq-error` | the last reason, at most 1,024 bytes |
-//! | `hq-stack-trace` | the stack trace of the last failure, if the consumer sent one |
+//! | `hq-error` | the last reason; of a long one, the first 1,024 and the last 150 bytes |
+//! | `hq-stack-trace` | the stack trace of the last failure, if the consumer sent one, or why a webhook's message reached `--give-up-after` |
 //! | `hq-retry` | only on a pending letter: see `pending_format` |
 //! | `hq-removed` | only on a message that says that a letter is removed: the letter's id in the dead-letter queue |
 //! | `hq-fields` | never stored: the fields of the message that we do not know, while it is decoded |
@@ -20,7 +20,7 @@ use hqueue_delivery::SKIPPED;
 use hqueue_protocol::generated::{TMessage, TMessageID};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredMessage, are_unknown_fields};
-use hqueue_protocol::text::shortened;
+use hqueue_protocol::text::start_and_end;
 use thrift::protocol::{TBinaryInputProtocol, TSerializable};
 
 use super::pending_format::RETRY;
@@ -39,7 +39,7 @@ const DRAINED: &str = "hq-drained";
 /// Set on a tombstone: the name of a [`Removal`]. Brokers before 0.1.3 leave it out.
 const REMOVAL: &str = "hq-removal";
 const FIELDS: &str = "hq-fields";
-/// Bytes of the longest reason that is kept.
+/// So many bytes of the start of a reason are kept.
 const MAX_ERROR: usize = 1024;
 /// Keeps the headers within `HEADER_ROOM_BYTES`. A trace is only longer if invalid UTF-8 was replaced in it.
 const MAX_TRACE: usize = 5 * 1024;
@@ -194,8 +194,8 @@ pub fn add_failure(letter: &mut TMessage, error: &str, trace: Option<&str>) {
     headers.extend(trace.map(|trace| (TRACE.to_owned(), truncated(trace, MAX_TRACE))));
 }
 
-fn truncated(text: &str, max_bytes: usize) -> Vec<u8> {
-    shortened(text, max_bytes).as_bytes().to_vec()
+fn truncated(text: &str, start_bytes: usize) -> Vec<u8> {
+    start_and_end(text, start_bytes).as_bytes().to_vec()
 }
 
 /// A letter as a message of the dead-letter queue.
@@ -313,8 +313,8 @@ mod tests {
         let key = Key { subscriber: b"s".to_vec(), partition: 3, id };
         assert_eq!(super::key(&made), Some(key.clone()));
         let headers = made.headers.clone().unwrap();
-        assert_eq!((headers[ATTEMPTS].as_slice(), headers[ERROR].len()), (&b"17"[..], 1023));
-        assert_eq!(attempts_and_error(&made).1, format!("{0}…{0}", "é".repeat(255)));
+        assert_eq!((headers[ATTEMPTS].as_slice(), headers[ERROR].len()), (&b"17"[..], 1177));
+        assert_eq!(attempts_and_error(&made).1, format!("{}…{}", "é".repeat(512), "é".repeat(75)));
         assert!(trace(&made).is_some());
         assert!(stored(&made, id).bytes.len() < hqueue_protocol::limits::HEADER_ROOM_BYTES);
         let again = original(made, &key);

@@ -1,12 +1,12 @@
 //! Reads replies of `consumeMessages`. Whoever sends them is not trusted.
 
 use crate::rpc::{ConsumeMessages, Method};
-use crate::text::shortened;
+use crate::text::start_and_end;
 use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
 use crate::wire::{Encoding, Kind, MessageType, Protocol, WireError, header, skip};
 
-/// So much of an exception's text is kept, in bytes.
+/// So much of the start of an exception's text is kept, in characters.
 const MAX_TEXT: usize = 400;
 /// The type of a `TApplicationException`.
 const UNKNOWN_METHOD: i32 = 1;
@@ -105,5 +105,6 @@ fn read_i32<E: Encoding>(bytes: &[u8], at: &mut usize) -> Result<i32, WireError>
 }
 
 fn shorten(text: &[u8]) -> String {
-    shortened(&String::from_utf8_lossy(text), MAX_TEXT).into_owned()
+    let text = String::from_utf8_lossy(text);
+    start_and_end(&text, text.chars().take(MAX_TEXT).map(char::len_utf8).sum()).into_owned()
 }

@@ -114,7 +114,7 @@ async fn an_exception_is_told_in_its_own_words() {
     assert!(bare.to_string().ends_with("an exception: unknown"), "{bare}");
     let long = Box::leak([&b"\x0b\0\x01\0\0\xc3\x50"[..], &"é".repeat(25_000).into_bytes(), b"\0"].concat().into_boxed_slice());
     let text = answered(long, MessageType::Exception).await.unwrap_err().to_string();
-    assert!(text.contains(&format!("exception: {0}…{0} (unknown)", "é".repeat(99))), "{text}");
+    assert!(text.contains(&format!("exception: {}…{} (unknown)", "é".repeat(400), "é".repeat(75))), "{text}");
 }
 
 #[tokio::test]

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use hqueue_protocol::text::shortened;
+use hqueue_protocol::text::start_and_end;
 use tokio::time::Instant;
 
 use crate::call::Suspicion;
 use crate::ids::Ordinal;
 
 /// Enough for a status line and the start of a response, and small enough to store for every failing message.
-const MAX_ERROR_BYTES: usize = 1024;
+const ERROR_START_BYTES: usize = 1024;
 
 #[derive(Clone, Debug, Default)]
 pub struct Setback {
@@ -167,7 +167,7 @@ impl Setback {
     }
 
     pub fn set_error(&mut self, error: &str) {
-        self.error = shortened(error, MAX_ERROR_BYTES).as_ref().into();
+        self.error = start_and_end(error, ERROR_START_BYTES).as_ref().into();
     }
 
     /// Ends the wait if it depends on this cause, or shortens it to what the endpoint has asked for.

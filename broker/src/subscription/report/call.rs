@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use hqueue_delivery::IdRanges;
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::text::shortened;
+use hqueue_protocol::text::start_and_end;
 
 use super::attempt::{Attempt, AttemptOutcome};
 use super::standing::InFlightCall;
 use crate::subscription::outcome::{AcceptedRequest, BrokenRequest, Exchange, Outcome};
 use crate::time::Moment;
 
-/// Errors are cut to this many bytes.
+/// A long error keeps this many bytes of its start, and its end.
 const MAX_REASON: usize = 300;
 const CUT_OFF_ERROR: &str = "the worker stopped before the job had finished; this does not count as an attempt";
 const BROKEN_ERROR: &str =
@@ -299,7 +299,7 @@ impl CallResult {
 }
 
 pub(super) fn short(reason: &str) -> Box<str> {
-    shortened(reason, MAX_REASON).into()
+    start_and_end(reason, MAX_REASON).into()
 }
 
 #[cfg(test)]
@@ -310,7 +310,7 @@ mod tests {
     fn long_reasons_are_cut_between_characters() {
         let reason = "é".repeat(MAX_REASON);
         let CallResult::Failed(kept) = CallResult::of(&Outcome::Failed(reason)) else { panic!("it failed") };
-        assert_eq!(*kept, format!("{0}…{0}", "é".repeat(74)));
+        assert_eq!(*kept, format!("{}…{}", "é".repeat(150), "é".repeat(75)));
         assert_eq!(CallResult::of(&Outcome::Consumed(3)), CallResult::Consumed);
     }
 }

@@ -8,7 +8,7 @@ use hqueue_delivery::Epoch;
 use hqueue_protocol::generated::{HQueueError, TFinishedJobs, TRunningJob};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
-use hqueue_protocol::text::shortened;
+use hqueue_protocol::text::start_and_end;
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encode, Encoding, Kind, WireError, skip};
 use smallvec::SmallVec;
@@ -395,7 +395,7 @@ fn read_result(frame: &[u8], at: &mut usize) -> Result<PushResult, WireError> {
 /// A reason ends up in logs and terminals, so it loses its line breaks and other control characters.
 pub(super) fn one_line(reason: &[u8]) -> String {
     let text = String::from_utf8_lossy(reason);
-    shortened(&text, MAX_REASON_BYTES)
+    start_and_end(&text, MAX_REASON_BYTES)
         .replace(|c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}'), " ")
         .trim()
         .to_owned()
@@ -464,7 +464,7 @@ mod tests {
         let mut bytes = Vec::new();
         frame.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true)).unwrap();
         let mut notices = Vec::new();
-        let reason = format!("a b {}…{}", "c".repeat(506), "c".repeat(510));
+        let reason = format!("a b {}…{}", "c".repeat(1020), "c".repeat(150));
         read_consumer_frame(&bytes, |notice| notices.push(notice)).unwrap();
         let result = PushResult {
             id: 7,

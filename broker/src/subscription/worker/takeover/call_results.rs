@@ -12,15 +12,15 @@ use std::time::Duration;
 use hqueue_coordination::MAX_PAYLOAD_BYTES;
 use hqueue_delivery::{CallId, Failure, Finished, IdRun, Proof, Reply};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::text::shortened;
+use hqueue_protocol::text::start_and_end;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::subscription::report::Attempt;
 use crate::subscription::worker::state::WorkerState;
 
-/// As much of an error as the list of attempts shows.
-const MAX_ERROR_BYTES: usize = 300;
+/// As much of an error's start as the list of attempts shows.
+const ERROR_START_CHARS: usize = 300;
 
 /// The calls that were in flight on this broker at a handover.
 #[derive(Debug)]
@@ -89,7 +89,8 @@ impl CallResults {
             timestamp = id.timestamp;
         }
         let attempt = if matches!(end, End::Failed { .. }) { attempts.saturating_add(1) } else { 0 };
-        self.calls.push(CallEnd { runs, attempt, end, error: shortened(error, MAX_ERROR_BYTES).into_owned() });
+        let start_bytes = error.chars().take(ERROR_START_CHARS).map(char::len_utf8).sum();
+        self.calls.push(CallEnd { runs, attempt, end, error: start_and_end(error, start_bytes).into_owned() });
     }
 
     /// The last results are left out if the node cannot hold them, so their messages are sent again.
