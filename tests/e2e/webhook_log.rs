@@ -26,10 +26,13 @@ fn unreachable_url() -> String {
     format!("http://127.0.0.1:{}/hook", free_port())
 }
 
+/// Returns the cause of each letter. Their error is always the same, because programs select letters by it.
 fn give_up(broker: &Broker) -> Vec<String> {
     broker.run(&["set_subscriber", "q", "s", "--give-up-after", "1s"]).text();
     broker.wait_for_no_lag("q", "s");
-    letters(broker, "q", "s").iter().map(|letter| text(&letter["last_error"]).to_owned()).collect()
+    let letters = letters(broker, "q", "s");
+    assert!(letters.iter().all(|letter| letter["last_error"] == "it was not finished in time (--give-up-after)"), "{letters:?}");
+    letters.iter().map(|letter| text(&letter["trace"]).to_owned()).collect()
 }
 
 fn cut_off_of(broker: &Broker, id: &str) -> Vec<Value> {
@@ -81,8 +84,7 @@ fn an_event_that_was_never_tried_names_the_outage() {
     assert!(text(&state["error"]).contains("cannot connect"), "{state}");
 
     let errors = give_up(&broker);
-    let is_explained =
-        |error: &String| error.starts_with("it was not finished in time") && error.matches("cannot connect").count() == 1;
+    let is_explained = |error: &String| error.matches("cannot connect").count() == 1;
     assert!(errors.len() == 2 && errors.iter().all(is_explained), "{errors:?}");
 
     broker.run(&["set_subscriber", "q", "s", "--give-up-after", "never"]).text();
@@ -101,6 +103,21 @@ fn a_letter_quotes_only_the_response_to_its_own_event() {
     // The second gets a request only if the first has become too old a moment earlier.
     let was_sent = receiver.bodies().iter().any(|body| body == "second");
     assert_eq!(parts, [[true, true], [true, was_sent]], "{errors:?}");
+}
+
+#[test]
+fn a_long_error_keeps_its_first_300_bytes_and_its_end() {
+    let body = format!("{} card_declined {}end", "a".repeat(100), "é".repeat(80));
+    let response = format!("HTTP/1.1 500\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let receiver = Receiver::start(move |_, _| Some(response.clone()));
+    let broker = pushing_to(&(receiver.url() + &"p".repeat(150)), &[("max-attempts", "1")]);
+    put(&broker, 0);
+    broker.wait_for_no_lag("q", "s");
+    wait("the failure is listed", PATIENCE, || !attempts(&broker, &[]).is_empty());
+    let whole = text(&letters(&broker, "q", "s")[0]["last_error"]).to_owned();
+    let listed = text(&attempts(&broker, &[])[0]["error"]).to_owned();
+    assert!(whole.ends_with(&body) && listed.len() < whole.len(), "{whole}");
+    assert!(listed.starts_with(&whole[..300]) && listed.ends_with("end"), "{listed}");
 }
 
 #[test]

@@ -11,8 +11,9 @@ use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::StoreError;
 use tokio::time::{sleep, timeout};
 
+use super::cause::Causes;
 use super::gate::{LetterPass, WRITE_BYTES};
-use super::{cause, removal};
+use super::removal;
 use crate::memory::Tenant;
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::subscription::letter::DeadLetter;
@@ -116,8 +117,7 @@ async fn store(worker: &Arc<SubscriptionWorker>) -> Result<(), String> {
     let turn = context.letter_gate.enter().await;
     let limit = if context.letter_gate.is_open() { BATCH_BYTES / LETTER_BYTES } else { 1 };
     let action = worker.update(|state| if has_letters(context, state) { state.poll(Demand::Letters(limit)) } else { None });
-    let Some(Action::StoreLetters(mut letters)) = action else { return Ok(()) };
-    cause::add_to(&mut letters, context, worker.partition());
+    let Some(Action::StoreLetters(letters)) = action else { return Ok(()) };
     removal::spare(worker, &letters).await;
     let fates = write(worker, &letters, turn).await?;
     worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(fates)));
@@ -203,6 +203,7 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
     let Some((first, last)) = letters.first().zip(letters.last()) else { return Ok(batch) };
     let mut scanner =
         MessageScanner::new(Arc::clone(&context.store), partition, TopicFilter::default(), first.id, last.id.successor());
+    let causes = Causes::of(letters, context, partition);
     let mut reads = 0;
     let mut next: Option<StoredSlice> = None;
     for letter in letters {
@@ -230,7 +231,7 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
             batch.fates.push(Fate::Cancelled(context.reporter.tasks.admit(stored.topic)));
             continue;
         }
-        let trace = trace_of(worker, letter);
+        let trace = trace_of(worker, letter).or_else(|| causes.as_ref()?.describe(letter));
         let bytes = message.bytes.len() + letter.error.len() + trace.as_ref().map_or(0, String::len) + LETTER_BYTES;
         if batch.bytes + bytes <= BATCH_BYTES {
             // A copy does not keep the rest of its block in memory.
