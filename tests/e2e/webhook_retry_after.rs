@@ -43,7 +43,8 @@ fn only_the_failed_message_waits_up_to_retry_max_and_across_a_restart() {
         wait("the other message is delivered", PATIENCE, || broker.subscription("q", "s").lag() == 1);
         wait("the failure is listed", PATIENCE, || attempts(&broker, &[]).len() == 2);
         let failure = attempts(&broker, &["--outcome", "failed"]).remove(0);
-        assert!(text(&failure["error"]).contains("Retry-After"), "{failure}");
+        let error = text(&failure["error"]);
+        assert!(error.ends_with("answered 500 Internal Server Error") || error.ends_with("answered 502 Bad Gateway"), "{error}");
         let job = jobs.iter().find(|job| failure["job_id"] == **job).unwrap();
         broker.stop();
         broker.restart();

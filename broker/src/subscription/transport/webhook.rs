@@ -134,8 +134,7 @@ impl Webhook {
                 let asked = retry_after.filter(|wait| !wait.is_zero());
                 call.exchange.lock().retry_after =
                     asked.map(|wait| RetryAfter { wait: wait.min(self.retry_max), is_for_batch: messages > 1 });
-                let note = asked.map(|wait| format!(" and asked to wait {wait:.0?} (Retry-After)")).unwrap_or_default();
-                failure_with(status, reason + &note, &body)
+                failure_with(status, reason, &body)
             }
         })
     }
