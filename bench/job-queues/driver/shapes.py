@@ -15,7 +15,15 @@ from processes import Processes
 from results import Results
 from rounds import Rounds
 from shape_contenders import DelayedJobs, Fleet, Shape, SlowJobs
-from systems import HQUEUE, HQUEUE_ON_POSTGRES, SYNCED_REDIS, System, go, node, with_other_builds
+from systems import (
+    HQUEUE,
+    HQUEUE_ON_POSTGRES,
+    SYNCED_REDIS,
+    System,
+    go,
+    node,
+    with_other_builds,
+)
 from tables import Column
 from wording import MIN_ROUNDS
 

@@ -41,7 +41,7 @@ fn table(sides: &[&str], rows: &[Row<'_>]) -> String {
     let columns: Vec<&str> = sides.iter().copied().map(wording::side).collect();
     let mut lines = Vec::new();
     for row in rows {
-        let cells: Vec<Option<String>> = sides.iter().map(|side| row.median(side)).collect();
+        let cells: Vec<Option<String>> = sides.iter().map(|side| row.cell(side)).collect();
         if cells.iter().any(Option::is_some) {
             let cells: Vec<String> = cells.into_iter().map(Option::unwrap_or_default).collect();
             lines.push(format!("| {} | {} |\n", row.label, cells.join(" | ")));
@@ -65,15 +65,25 @@ impl Row<'_> {
         }
     }
 
-    fn median(&self, side: &str) -> Option<String> {
-        let median = self.scenario.summary(side, self.figure)?.median;
-        Some(match self.figure {
-            _ if self.scenario.is_overloaded(side) => "overloaded".to_owned(),
-            HIGHEST_RATE if median < 500.0 => "under 500".to_owned(),
-            figure if figure.ends_with(" us") => format!("{} ms", wording::rounded(median / 1000.0)),
-            figure if figure.ends_with(" ms") => format!("{} ms", wording::rounded(median)),
-            _ => wording::rounded(median),
-        })
+    /// The median, and for HQueue also the range of the rounds.
+    fn cell(&self, side: &str) -> Option<String> {
+        let summary = self.scenario.summary(side, self.figure)?;
+        if self.scenario.is_overloaded(side) {
+            return Some("overloaded".to_owned());
+        }
+        let is_time = self.figure.ends_with(" us") || self.figure.ends_with(" ms");
+        let unit = if is_time { " ms" } else { "" };
+        let [median, least, most] = [summary.median, summary.least, summary.most].map(|value| self.number(value));
+        let has_range = side.starts_with("hqueue") && least != most;
+        Some(if has_range { format!("{median}{unit} ({least} to {most})") } else { format!("{median}{unit}") })
+    }
+
+    fn number(&self, value: f64) -> String {
+        match self.figure {
+            HIGHEST_RATE if value < 500.0 => "under 500".to_owned(),
+            figure if figure.ends_with(" us") => wording::rounded(value / 1000.0),
+            _ => wording::rounded(value),
+        }
     }
 }
 
@@ -92,5 +102,18 @@ mod tests {
         let scenario = ScenarioReport::new("e2e-fixed, 5000/s, sync", serde_json::json!({}), vec![round; 3], Vec::new(), &[]);
         let text: String = SECTIONS.iter().map(|each| section(each, &[&scenario])).collect();
         assert!(text.ends_with("| 5,000 per second, median | 0.48 ms | 0.96 ms | overloaded |\n"), "{text}");
+    }
+
+    #[test]
+    fn the_figures_of_hqueue_have_their_range() {
+        let rounds = [700.0, 400.0, 500.0].map(|micros| {
+            let mut round = Round::default();
+            round.add("hqueue-sdk", Figures::default().with("age p50 us", micros));
+            round.add("redis", Figures::default().with("age p50 us", micros));
+            round
+        });
+        let scenario = ScenarioReport::new("e2e-fixed, 5000/s, sync", serde_json::json!({}), rounds.into(), Vec::new(), &[]);
+        let text: String = SECTIONS.iter().map(|each| section(each, &[&scenario])).collect();
+        assert!(text.ends_with("| 0.50 ms (0.40 to 0.70) | 0.50 ms |\n"), "{text}");
     }
 }
