@@ -243,7 +243,7 @@ consoleTest("jobs are listed before the first worker has started", async ({ brok
 });
 
 consoleTest("a long error shows its cause in a row of a few lines", async ({ t, broker, page, ui }) => {
-  await startMailer(t, broker);
+  await startMailer(t, broker, { HQUEUE_ERROR_DETAILS: "1" });
   await broker.publish("jobs", [JSON.stringify({ customer: `${"column: value,\n".repeat(200)}the cause` })], {
     topic: "invoice",
   });
