@@ -1,4 +1,4 @@
-"""The cases of `backlogs` in which quiet jobs follow a backlog, each on its own server. docs/benchmarks.md describes the method."""
+"""The cases of `backlogs` in which quiet jobs follow a backlog, each on its own server. bench/README.md describes the method."""
 
 import math
 import time

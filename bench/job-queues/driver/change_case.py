@@ -1,4 +1,4 @@
-"""Cancels, lists and retries jobs in one backlog. docs/benchmarks.md describes the method."""
+"""Cancels, lists and retries jobs in one backlog. bench/README.md describes the method."""
 
 import itertools
 import json
