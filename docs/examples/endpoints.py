@@ -160,7 +160,8 @@ def demonstrate() -> None:
 
     Customer.has_bug = True
     job_id = send("acme", "invoice.paid", 6)
-    while state("acme-1", job_id) != "dead":
+    # An event is part of the lag until its dead letter is stored. Before that, a retry gets the status 503.
+    while state("acme-1", job_id) != "dead" or call("GET", "events/subscribers/acme-1")["lag_messages"]:
         time.sleep(0.1)
     Customer.has_bug = False
     retry("acme-1", job_id)
