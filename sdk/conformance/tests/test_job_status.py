@@ -98,7 +98,7 @@ def test_the_status_passes_on_what_the_broker_knows(broker: Broker, serve: Serve
 def test_a_long_error_keeps_its_start(broker: Broker, serve: Serve) -> None:
     """Programs select dead letters by any text in their first 1,024 bytes."""
     service = serve(broker.url, "mail").work()
-    enqueue(service, f"mail {'x' * 900}CODE{'y' * 2000}/reject")
+    reach(service, enqueue(service, f"mail {'x' * 900}CODE{'y' * 2000}/reject"), "dead")
     [letter] = wait("the dead letter", lambda: broker.rows("dlq", "list", "q", "tasks"))
     assert "xCODEy" in letter["last_error"]
 
