@@ -21,7 +21,7 @@ pub struct HistoryRow {
     pub key: Bytes,
     /// Up to 1 MiB.
     pub value: Bytes,
-    /// The timestamp of the newest message that the row is about.
+    /// The timestamp of the newest message that the row is about. For a delayed message, that can be in the future.
     pub message_ms: i64,
 }
 

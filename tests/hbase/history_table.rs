@@ -6,7 +6,7 @@ use hqueue_hbase::gateway::Gateways;
 use hqueue_hbase::table::{self, TableName};
 use hqueue_storage::HistoryRow;
 use hqueue_storage::admin::StoreAdmin;
-use hqueue_storage::clock::SystemClock;
+use hqueue_storage::clock::{Clock, SystemClock};
 use hqueue_storage::conformance::Queue;
 use hqueue_storage::store::{MessageStore, QueueSpec};
 use hqueue_tests::PATIENCE;
@@ -37,11 +37,15 @@ fn the_table_follows_its_queue_also_after_an_older_broker_dropped_that() {
         // HBase hides the row a minute after the queue's TTL, so this stands for one second.
         let history = orders.store.history_table().unwrap();
         assert_eq!(history.scan(0, "a".into().."z".into(), 9).await.unwrap().len(), 1);
+        let in_an_hour = SystemClock::default().now_ms() + 3_600_000;
+        history.append(vec![HistoryRow::new(1, "due".into(), "v".into(), in_an_hour)]).await.unwrap();
+        history.append(vec![HistoryRow::new(0, "later".into(), "v".into(), 0)]).await.unwrap();
         store.set_storage_ttl("orders", -59_000).await.unwrap();
         while !history.scan(0, "a".into().."z".into(), 9).await.unwrap().is_empty() {
             assert!(Instant::now() < deadline, "the row does not expire");
             sleep(PATIENCE / 100).await;
         }
+        assert_eq!(history.scan(1, "a".into().."z".into(), 9).await.unwrap().len(), 1, "a row about the future has expired");
         store.close().await;
 
         table::remove(&gateways, &name("orders"), incarnation("orders").await, deadline).await.unwrap();

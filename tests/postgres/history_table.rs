@@ -50,10 +50,15 @@ async fn rows_go_with_their_messages_until_the_table_takes_no_space() {
     record(queue, 0..7).await;
     server.wait_until(&count, "7");
 
+    let due_ms = queues.clock.now_ms() + 300_000;
+    queue.store.history_table().unwrap().append(rows(7..8, due_ms)).await.unwrap();
+
     // The next owner never appends.
     queues.store.close().await;
     let restarted = Queues::open(&server.url(), 1).await;
     restarted.clock.advance(200_000);
+    server.wait_until(&count, "1");
+    restarted.clock.advance(400_000);
     server.wait_until(&format!("SELECT pg_total_relation_size('{}') < 50000", history(0)), "t");
     assert_eq!(server.sql(&count), "0");
 }

@@ -74,10 +74,11 @@ impl PutHistory {
         self.add(HistoryRow::new(highest.partition(), key(RELEASED, number_of(*highest)), value, ids.end.timestamp));
     }
 
-    /// Records that these puts were cancelled or replaced. The rows last as long as a message that is put at `now_ms`.
+    /// Records that these puts were cancelled or replaced. Each row lasts as long as the put's messages would have.
     pub(super) fn note_cancellations(self: &Arc<Self>, handles: &[Handle], now_ms: i64) {
         for handle in handles {
-            self.add(HistoryRow::new(handle.partition(), key(CANCELLED, number_of(*handle)), Bytes::new(), now_ms));
+            let message_ms = handle.due_ms().max(now_ms);
+            self.add(HistoryRow::new(handle.partition(), key(CANCELLED, number_of(*handle)), Bytes::new(), message_ms));
         }
     }
 

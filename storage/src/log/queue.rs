@@ -89,7 +89,8 @@ impl QueueLog {
 
     /// Deletes the history of the messages that have gone. Blocks.
     fn sweep_history(&self, history: &LocalHistory) {
-        history.sweep(&|partition, message_ms| self.is_trimmed(partition, message_ms) || self.has_expired(partition, message_ms));
+        let have_gone = |partition, message_ms| self.is_trimmed(partition, message_ms) || self.has_expired(partition, message_ms);
+        history.sweep(&have_gone, self.state.expiry().before_ms);
     }
 
     /// Whether all messages up to and including this timestamp are trimmed.

@@ -207,6 +207,36 @@ fn it_stops_growing_at_the_ttl_or_the_size_limit_and_an_idle_queue_has_none() {
 }
 
 #[test]
+fn rows_about_the_future_outlast_their_files_and_keep_no_other_row() {
+    run(async {
+        let lab = Lab::with_ttl(2, TTL_MS);
+        let disk = lab.disk();
+        let mut rig = Rig::open(&lab, &disk).await;
+        let due_ms = START_MS + 5 * TTL_MS;
+        for round in 0..20 {
+            rig.append(10_000 + round..10_001 + round, due_ms).await.unwrap();
+            rig.record(round * 50..(round + 1) * 50).await;
+        }
+        let future: BTreeSet<u32> = (10_000..10_020).collect();
+        lab.clock.advance(TTL_MS);
+        assert_eq!(rig.count_after_sweep().await, 1020);
+        lab.clock.advance(1);
+        for _ in 0..4 {
+            eventually(async || rig.count_after_sweep().await == future.len()).await;
+            rig.store.close().await;
+            rig = Rig::open(&lab, &disk).await;
+            assert_eq!(rig.numbers().await, future);
+            lab.clock.advance(TTL_MS + 1);
+        }
+        lab.clock.advance(due_ms + TTL_MS - lab.clock.now_ms());
+        assert_eq!(rig.count_after_sweep().await, future.len());
+        lab.clock.advance(1);
+        eventually(async || rig.count_after_sweep().await == 0 && files(&disk, "").is_empty()).await;
+        assert_eq!(rig.table.last_loss(), None);
+    });
+}
+
+#[test]
 fn it_follows_the_guarded_clock_and_an_altered_ttl() {
     run(async {
         let lab = Lab::with_ttl(1, TTL_MS);

@@ -151,6 +151,22 @@ async fn a_replaced_put_is_cancelled_before_and_after_its_time() {
 }
 
 #[tokio::test]
+async fn a_cancellation_is_known_for_as_long_as_the_job_would_have_been() {
+    let mut fixture = Fixture::new(true).await;
+    let handle = fixture.put(due_in(30 * TTL_MS)).await;
+    fixture.scheduler.cancel(handle).await.unwrap();
+    for days in [2, 20] {
+        fixture.clock.advance(days * TTL_MS);
+        fixture.store.sweep();
+        assert_eq!(fixture.find(handle, 0).await, Release::Cancelled);
+    }
+    fixture = fixture.restarted().await;
+    fixture.clock.advance(9 * TTL_MS);
+    fixture.store.sweep();
+    assert_eq!(fixture.find(handle, 0).await, Release::Cancelled);
+}
+
+#[tokio::test]
 async fn a_copy_of_the_header_is_not_the_job_even_when_the_job_has_expired() {
     for has_history in [true, false] {
         let fixture = Fixture::new(has_history).await;

@@ -50,11 +50,12 @@ impl HBaseHistory {
             prepare(&self.queue).await?;
             *self.known.lock() = Known { is_readable: true, ttl_ms };
         }
-        // A message expires by its arrival, which is in the past whatever its id says.
         let now_ms = self.owned.now().latest_ms;
         let mut call = PutCall::new(&self.table.for_rows(), self.queue.policy.durability(), 0);
         for row in rows {
-            call.row(&[&row.partition.to_be_bytes(), &row.key[..]].concat(), now_ms, value_cell(&row.value));
+            // A message expires by its arrival, which can be later than its id says.
+            let expires_from_ms = row.message_ms.max(now_ms);
+            call.row(&[&row.partition.to_be_bytes(), &row.key[..]].concat(), expires_from_ms, value_cell(&row.value));
         }
         shared.gateways.repeat(PutCall::METHOD, call.finish(), shared.write_deadline()).await.map(drop)
     }

@@ -8,6 +8,8 @@
 //! It shares its encoding of rows, its merge and its memory budget with the tables in `delayed`. Unlike them it has no list of files:
 //! the table is the union of the intact rows in the directory. So a crash can at most leave a row in two files, a lost file takes only its
 //! own rows with it, and deleting a file needs no free space. Expiry deletes whole files.
+//!
+//! A row can be about a message that is months ahead. Such rows do not count for a run's age, and move to a new run when it expires.
 
 mod compaction;
 mod file;

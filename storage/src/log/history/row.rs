@@ -61,6 +61,10 @@ impl NewestMessages {
         self.iter().all(|(partition, message_ms)| have_gone(partition, message_ms))
     }
 
+    pub(super) fn have_gone_until(&self, until_ms: i64, have_gone: HaveGone<'_>) -> bool {
+        self.iter().all(|(partition, message_ms)| have_gone(partition, message_ms.min(until_ms)))
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (partition, message_ms) in self.iter() {

@@ -6,10 +6,13 @@
 //! summary    the newest message of each partition; it lies between the root and the footer
 //! footer     start (8), end (8) and height (1) of the root, then partition (2) and timestamp (8) of the newest message
 //! ```
+//!
+//! If that message was still in the future, the footer has the time of writing instead.
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -66,9 +69,24 @@ pub(super) struct Run {
     pub(super) file: Arc<HistoryFile>,
     pub(super) bytes: u64,
     pub(super) footer: Footer,
+    /// Only the rows that are later than the footer's time are still needed.
+    is_spent: AtomicBool,
+}
+
+/// Which rows of a run have expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expired {
+    Unknown,
+    /// All but those whose messages were in the future when the run was written.
+    Past,
+    All,
 }
 
 impl Run {
+    pub(super) const fn new(file: Arc<HistoryFile>, bytes: u64, footer: Footer) -> Self {
+        Self { file, bytes, footer, is_spent: AtomicBool::new(false) }
+    }
+
     /// Reads only the footer. Returns `None` if that is damaged.
     pub(super) fn open(file: &Arc<HistoryFile>) -> io::Result<Option<Self>> {
         let Some(open) = file.open()? else { return Ok(None) };
@@ -78,7 +96,7 @@ impl Run {
             file.note_damage(place.start);
             return Ok(None);
         };
-        Ok(Some(Self { file: Arc::clone(file), bytes, footer }))
+        Ok(Some(Self::new(Arc::clone(file), bytes, footer)))
     }
 
     pub(super) const fn newest_ms(&self) -> i64 {
@@ -86,14 +104,29 @@ impl Run {
     }
 
     /// Reads the summary only after the newest message has gone. If the summary is damaged, that message decides alone.
-    pub(super) fn has_expired(&self, have_gone: HaveGone<'_>) -> io::Result<bool> {
+    pub(super) fn expired(&self, have_gone: HaveGone<'_>) -> io::Result<Expired> {
         let (partition, message_ms) = self.footer.newest;
         if !have_gone(partition, message_ms) {
-            return Ok(false);
+            return Ok(Expired::Unknown);
         }
         let place = self.footer.root.end..self.bytes - FOOTER_BYTES;
         let summary = self.file.open()?.and_then(|open| self.file.read_block(&*open, &place));
-        Ok(summary.is_none_or(|summary| NewestMessages::decode(&summary).have_all_gone(have_gone)))
+        let newest = NewestMessages::decode(&summary.unwrap_or_default());
+        Ok(if newest.have_all_gone(have_gone) {
+            Expired::All
+        } else if newest.have_gone_until(message_ms, have_gone) {
+            Expired::Past
+        } else {
+            Expired::Unknown
+        })
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        self.is_spent.load(SeqCst)
+    }
+
+    pub(super) fn set_spent(&self) {
+        self.is_spent.store(true, SeqCst);
     }
 
     /// Skips damaged blocks, and notes them in the file.

@@ -27,9 +27,11 @@ const WRITE_BYTES: usize = 128 << 10;
 const SYNC_BYTES: u64 = 4 << 20;
 
 /// Writes a durable run, or leaves no file. Returns `None` if there are no rows. `check` can end it before each write.
+/// The rows after `present_ms` do not count for the run's age.
 pub(super) fn write_run(
     dir: &Arc<HistoryDir>,
     rows: impl Iterator<Item = io::Result<Change>>,
+    present_ms: i64,
     check: &dyn Fn() -> io::Result<()>,
 ) -> io::Result<Option<Run>> {
     let file = dir.new_file(EXTENSION)?;
@@ -43,16 +45,16 @@ pub(super) fn write_run(
         summary.add(&row);
         writer.add(0, &row, &row.key)?;
     }
-    let Some(newest) = summary.newest() else { return Ok(None) };
+    let Some((partition, newest_ms)) = summary.newest() else { return Ok(None) };
     let (root, height) = writer.finish_tree()?;
-    let footer = Footer { root, height, newest };
+    let footer = Footer { root, height, newest: (partition, newest_ms.min(present_ms)) };
     writer.push_block(&summary.encode())?;
     let bytes = writer.push_block(&footer.encode())?.end;
     writer.write()?;
     writer.open.sync_data()?;
     dir.disk.rename(&unfinished.path, &file.path)?;
     dir.disk.sync_dir(&dir.path).inspect_err(|_| file.retire())?;
-    Ok(Some(Run { file, bytes, footer }))
+    Ok(Some(Run::new(file, bytes, footer)))
 }
 
 #[derive(Default)]

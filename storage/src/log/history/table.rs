@@ -63,8 +63,8 @@ impl LocalHistory {
     }
 
     /// Blocks.
-    pub(crate) fn sweep(&self, have_gone: HaveGone<'_>) {
-        if let Err(error) = self.with_tree(|tree| tree.sweep(have_gone)) {
+    pub(crate) fn sweep(&self, have_gone: HaveGone<'_>, cutoff_ms: i64) {
+        if let Err(error) = self.with_tree(|tree| tree.sweep(have_gone, cutoff_ms)) {
             tracing::debug!(%error, "the expiry of history will be retried");
         }
     }

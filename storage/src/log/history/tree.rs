@@ -15,7 +15,7 @@ use super::file::{HistoryDir, HistoryFile};
 use super::journal::{self, Journal};
 use super::recent::Recent;
 use super::row::{self, HaveGone};
-use super::run::{self, Run};
+use super::run::{self, Expired, Run};
 use super::run_writer::{UNFINISHED, write_run};
 use crate::HistoryRow;
 use crate::backup::PinnedFile;
@@ -29,6 +29,8 @@ use crate::log::shared::table_memory::MemoryUser;
 const JOURNAL_BYTES: u64 = 1 << 20;
 /// History leaves the space of this many journals free. That is enough for the largest put.
 const SPARE_JOURNALS: u64 = 8;
+/// A size limit can expire a run within seconds. Its rows about the future are copied at most once in this time, or once per TTL.
+const RENEWAL_MS: i64 = 86_400_000;
 
 #[derive(Debug)]
 pub(super) struct Tree {
@@ -78,6 +80,14 @@ impl Contents {
 
     fn next_merge(&self) -> Option<Vec<Arc<Run>>> {
         self.runs.get(next_merge(&self.sizes())?).map(<[_]>::to_vec)
+    }
+
+    fn spent_run(&self) -> Option<Arc<Run>> {
+        self.runs.iter().find(|run| run.is_spent()).cloned()
+    }
+
+    fn needs_merge(&self) -> bool {
+        self.spent_run().is_some() || self.next_merge().is_some()
     }
 
     /// Each file with its length.
@@ -162,13 +172,16 @@ impl Tree {
         Ok(rows)
     }
 
-    /// Deletes the files whose messages have all gone, and retries a failed merge.
-    pub(super) fn sweep(self: &Arc<Self>, have_gone: HaveGone<'_>) -> io::Result<()> {
+    /// Deletes the files whose messages have all gone, and retries a failed merge. `cutoff_ms` is one TTL ago.
+    pub(super) fn sweep(self: &Arc<Self>, have_gone: HaveGone<'_>, cutoff_ms: i64) -> io::Result<()> {
         let runs = self.contents.lock().runs.clone();
         self.report_damage(runs.iter().map(|run| &run.file));
+        let renewed_before_ms = cutoff_ms.max(self.shared.clock.now_ms().saturating_sub(RENEWAL_MS));
         for run in runs {
-            if run.has_expired(have_gone)? {
-                self.contents.lock().retire(std::slice::from_ref(&run));
+            match run.expired(have_gone)? {
+                Expired::All => self.contents.lock().retire(std::slice::from_ref(&run)),
+                Expired::Past if run.newest_ms() < renewed_before_ms => run.set_spent(),
+                Expired::Past | Expired::Unknown => {}
             }
         }
         // Checkpoints and the index cannot ask for space as puts do. History itself stops at twice this margin.
@@ -213,7 +226,8 @@ impl Tree {
         *writer = None;
         self.check_room(0)?;
         let rows = self.contents.lock().recent.scan(&ALL_KEYS, usize::MAX);
-        let run = if rows.is_empty() { None } else { write_run(&self.dir, rows.into_iter().map(Ok), &|| Ok(()))? };
+        let now_ms = self.shared.clock.now_ms();
+        let run = if rows.is_empty() { None } else { write_run(&self.dir, rows.into_iter().map(Ok), now_ms, &|| Ok(()))? };
         self.replace_recent(writer, run);
         self.start_merging();
         Ok(())
@@ -232,7 +246,7 @@ impl Tree {
 
     /// A further merge waits for its turn again, behind those of other queues.
     fn start_merging(self: &Arc<Self>) {
-        if self.contents.lock().next_merge().is_none() || self.has_merge.swap(true, SeqCst) {
+        if !self.contents.lock().needs_merge() || self.has_merge.swap(true, SeqCst) {
             return;
         }
         let tree = Arc::clone(self);
@@ -248,17 +262,29 @@ impl Tree {
 
     fn merge(&self) -> io::Result<()> {
         let _merging = self.merging.lock();
+        let spent = self.contents.lock().spent_run();
+        if let Some(run) = spent {
+            let is_future = |change: &Change| row::message_of(change).is_some_and(|(_, message_ms)| message_ms > run.newest_ms());
+            let rows = run.scan(None, &ALL_KEYS).filter(|change| change.as_ref().map_or(true, is_future));
+            return self.replace(std::slice::from_ref(&run), rows, self.shared.clock.now_ms());
+        }
         let Some(inputs) = self.contents.lock().next_merge() else { return Ok(()) };
         self.check_room(inputs.iter().map(|run| run.bytes).sum())?;
+        let sources = inputs.iter().map(|run| Box::new(run.scan(None, &ALL_KEYS)) as Source<'_>);
+        let newest_ms = inputs.iter().map(|run| run.newest_ms()).fold(i64::MIN, i64::max);
+        self.replace(&inputs, merge_with(sources, |row| row), newest_ms)
+    }
+
+    /// Replaces `inputs` with one run of these rows.
+    fn replace(&self, inputs: &[Arc<Run>], rows: impl Iterator<Item = io::Result<Change>>, present_ms: i64) -> io::Result<()> {
         let check = || {
             let is_obsolete = inputs.iter().any(|run| run.file.is_retired());
             if is_obsolete { Err(ErrorKind::Interrupted.into()) } else { self.check_room(0) }
         };
-        let sources = inputs.iter().map(|run| Box::new(run.scan(None, &ALL_KEYS)) as Source<'_>);
-        let merged = write_run(&self.dir, merge_with(sources, |row| row), &check)?;
+        let merged = write_run(&self.dir, rows, present_ms, &check)?;
         self.report_damage(inputs.iter().map(|run| &run.file));
         let mut contents = self.contents.lock();
-        contents.retire(&inputs);
+        contents.retire(inputs);
         contents.add_run(merged);
         Ok(())
     }
