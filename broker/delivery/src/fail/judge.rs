@@ -73,7 +73,7 @@ pub struct FailureFacts {
     pub subscriber: Grounds,
     /// `None` unless the message's task has outages of its own.
     pub task: Option<Grounds>,
-    /// Jobs of another task, or later occurrences of a schedule, wait for this one.
+    /// Jobs of another task, later occurrences of a schedule, or all other jobs of its own task wait for this one.
     pub holds_up_others: bool,
 }
 

@@ -239,6 +239,17 @@ impl<'a> Details<'a> {
         self.room.lanes.at(ordinal(id)).is_some_and(|(_, lane)| lane.holds_up_others())
     }
 
+    /// Whether later jobs wait for this one in its ordered key, and no other lane begins with a job of its task. It visits all lanes.
+    pub fn leads_only_key_of_task(&self, id: MessageId) -> bool {
+        let Room { lanes, record, .. } = self.room;
+        let Some((own, lane)) = lanes.at(ordinal(id)) else { return false };
+        let has_same_task = |other: &Lane| !other.backlog.is_empty() && other.topic_id() == lane.topic_id();
+        lane.kind == Kind::Key
+            && lane.backlog.count() > 1
+            && record.is_none_or(|record| record.absent().is_empty())
+            && !lanes.iter().any(|(id, other)| id != own && has_same_task(other))
+    }
+
     /// `is_loaded` means that the lanes of the message and its key are in memory if they exist. A doubt counts as "unfinished".
     pub fn message(&self, id: MessageId, message: Option<&StoredMessage<'_>>, is_loaded: bool, now: Instant) -> MessageReport {
         let Room { lanes, record, cursor, .. } = self.room;

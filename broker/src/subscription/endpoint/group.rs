@@ -230,7 +230,7 @@ impl EndpointGroup {
         outcome: &Outcome,
     ) -> Reply {
         let partition = source.partition();
-        let holds_up_others = task.is_some() && source.holds_up_others(batch.first);
+        let holds_up_others = task.is_some_and(|task| self.holds_up_others(source, batch, task));
         let inner = &mut *self.inner.lock();
         let has_substitute =
             !matches!(outcome, Outcome::Consumed(_)) && inner.routes.has_substitute(partition, batch.first_topic_id(), endpoint);

@@ -99,6 +99,9 @@ pub trait Source: Debug + Send + Sync {
     /// Whether jobs of another task, or later occurrences of a schedule, may be waiting for this message.
     fn holds_up_others(&self, id: MessageId) -> bool;
 
+    /// Whether later jobs of its key wait for this message, and the partition has no other key with its task.
+    fn leads_only_key_of_task(&self, id: MessageId) -> bool;
+
     /// Asks for a write of the checkpoint, which includes the partition's dead letters in a row.
     fn store_checkpoint(self: Arc<Self>);
 

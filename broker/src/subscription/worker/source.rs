@@ -239,6 +239,10 @@ impl Source for SubscriptionWorker {
         self.lock().delivery.details().holds_up_others(id)
     }
 
+    fn leads_only_key_of_task(&self, id: MessageId) -> bool {
+        self.lock().delivery.details().leads_only_key_of_task(id)
+    }
+
     fn store_checkpoint(self: Arc<Self>) {
         self.update(progress::note_streak_change);
     }

@@ -189,6 +189,30 @@ fn ordered_jobs_are_spared_until_another_task_waits_behind_them() {
 }
 
 #[test]
+fn a_run_of_bad_jobs_in_the_only_key_of_a_task_is_no_outage() {
+    simulate(seeds(2), async || {
+        let cluster = Cluster::default();
+        let broker = Broker::start_alone(&cluster).await;
+        let shop = open(&cluster, 1, DAY, &QUICK_RETRIES).await;
+        let bad: Vec<_> = (0..2 * MAX_DEAD).flat_map(|_| jobs(BROKEN, 0..1)).collect();
+        shop.put(&bad).await;
+        keep_working(&shop, 40).await;
+        // Nothing waits for the last one.
+        assert_eq!(shop.letters().await.len(), 2 * MAX_DEAD - 1);
+
+        let _broker = broker.restart(&cluster, SECOND).await;
+        sleep(WARM_UP).await;
+        shop.put(&bad).await;
+        let good = shop.state.lock().jobs.len();
+        shop.state.lock().lucky = Some(good);
+        shop.put(&jobs(BROKEN, 0..1)).await;
+        keep_working(&shop, 40).await;
+        assert!(shop.has_run(good));
+        assert_eq!(shop.letters().await.len(), 4 * MAX_DEAD);
+    });
+}
+
+#[test]
 fn spared_jobs_become_dead_letters_before_they_expire() {
     simulate(seeds(1), async || {
         let cluster = Cluster::default();

@@ -122,9 +122,18 @@ impl EndpointGroup {
             let grounds =
                 |health: &TaskHealth| health.grounds_before_push(place, batch.suspicion, batch.attempts, Instant::now());
             facts.task = self.inner.lock().tasks.get(task).map(grounds);
-            facts.holds_up_others = source.holds_up_others(batch.first);
+            facts.holds_up_others = self.holds_up_others(source, batch, task);
         }
         judge(facts)
+    }
+
+    /// Whether giving up the first job of this batch could let other jobs succeed, although its task seems to have an outage.
+    ///
+    /// The failures of a single key do not show an outage. They may be a run of bad jobs, and no other key would ever end the wait.
+    pub(super) fn holds_up_others(&self, source: &dyn Source, batch: &Batch, task: TopicId) -> bool {
+        let is_local = |health: &TaskHealth| health.is_failing_only_in(source.partition());
+        let may_be_one_key = self.inner.lock().tasks.get(task).is_some_and(is_local);
+        source.holds_up_others(batch.first) || (may_be_one_key && source.leads_only_key_of_task(batch.first))
     }
 
     /// Whether the jobs of some task wait for the end of its outage, although other tasks succeed.
