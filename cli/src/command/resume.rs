@@ -22,7 +22,7 @@ use crate::values;
 /// they return.
 ///
 /// With --topic or --key, it ends only the waits of those messages, and leaves a pause in place. An empty key selects the messages that
-/// have none. To end only a pause, use `unpause`.
+/// have none. For a subscriber with --keyless parallel, that needs --topic as well. To end only a pause, use `unpause`.
 #[derive(Args, Debug)]
 pub(crate) struct Resume {
     #[arg(value_parser = values::queue)]

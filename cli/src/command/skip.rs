@@ -27,7 +27,8 @@ use crate::values;
 /// none. No other message is affected. `dlq redrive` delivers the dead letters again.
 ///
 /// With --topic or --key, it takes all matching messages that are unfinished now, in every partition. Later ones are delivered as usual,
-/// and so are delayed ones, which `delayed cancel` deletes. An empty key selects the messages that have none.
+/// and so are delayed ones, which `delayed cancel` deletes. An empty key selects the messages that have none. For
+/// a subscriber with --keyless parallel, that needs --topic as well.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("target").args(["id", "topic", "key"]).multiple(true)))]
 pub(crate) struct Skip {
