@@ -237,6 +237,20 @@ fn rows_about_the_future_outlast_their_files_and_keep_no_other_row() {
 }
 
 #[test]
+fn a_row_about_the_future_keeps_no_other_row_of_its_journal() {
+    run(async {
+        let lab = Lab::with_ttl(1, TTL_MS);
+        let rig = Rig::open(&lab, &lab.disk()).await;
+        rig.append(100..101, START_MS + 100 * TTL_MS).await.unwrap();
+        rig.record(0..10).await;
+        lab.clock.advance(TTL_MS + 1);
+        rig.store.sweep();
+        lab.clock.advance(TTL_MS + 1);
+        eventually(async || rig.count_after_sweep().await == 1).await;
+    });
+}
+
+#[test]
 fn it_follows_the_guarded_clock_and_an_altered_ttl() {
     run(async {
         let lab = Lab::with_ttl(1, TTL_MS);

@@ -15,16 +15,16 @@ const ROW_BYTES: usize = 160;
 pub(super) struct Recent {
     rows: BTreeMap<Bytes, Value>,
     pub(super) bytes: u64,
-    /// The partition and the timestamp of the row that was added first.
-    pub(super) first: Option<(i16, i64)>,
+    /// The partition and the timestamp of the row about the oldest message.
+    pub(super) oldest: Option<(i16, i64)>,
     pub(super) newest: NewestMessages,
 }
 
 impl Recent {
     pub(super) fn add(&mut self, changes: Vec<Change>) {
-        self.first = self.first.or_else(|| message_of(changes.first()?));
         for change in changes {
             self.bytes += change.encoded_len() as u64;
+            self.oldest = self.oldest.into_iter().chain(message_of(&change)).min_by_key(|(_, message_ms)| *message_ms);
             self.newest.add(&change);
             self.rows.insert(change.key, change.value);
         }

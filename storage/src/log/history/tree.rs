@@ -190,11 +190,11 @@ impl Tree {
         self.sweep_recent(have_gone)
     }
 
-    /// A journal that is continued never expires as a whole, so it ends when its first row has expired.
+    /// A journal that is continued never expires as a whole, so it ends when its oldest row has expired.
     fn sweep_recent(self: &Arc<Self>, have_gone: HaveGone<'_>) -> io::Result<()> {
         let Some(mut writer) = self.writer.try_lock() else { return Ok(()) };
-        let first = self.contents.lock().recent.first;
-        if first.is_some_and(|(partition, message_ms)| !have_gone(partition, message_ms)) {
+        let oldest = self.contents.lock().recent.oldest;
+        if oldest.is_some_and(|(partition, message_ms)| !have_gone(partition, message_ms)) {
             return Ok(());
         }
         let newest = self.contents.lock().recent.newest.clone();
