@@ -180,8 +180,10 @@ impl Subscription {
         let dead_by_task = progress.dead_by_task.clone();
         let resumes = self.resumes.lock();
         let worker = Arc::new(SubscriptionWorker::new(Arc::clone(&self.context), partition, checkpoint, progress, resumes.last));
+        let source = Arc::clone(&worker) as _;
+        self.group().add_partition(&source);
         if dead_in_a_row > 0 || !dead_by_task.is_empty() {
-            self.group().restore(&(Arc::clone(&worker) as _), dead_in_a_row, &dead_by_task);
+            self.group().restore(&source, dead_in_a_row, &dead_by_task);
             self.context.dispatcher.context.watch_owners();
         }
         self.add_worker(&worker);

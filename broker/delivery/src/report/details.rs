@@ -242,12 +242,20 @@ impl<'a> Details<'a> {
     /// Whether later jobs wait for this one in its ordered key, and no other lane begins with a job of its task. It visits all lanes.
     pub fn leads_only_key_of_task(&self, id: MessageId) -> bool {
         let Room { lanes, record, .. } = self.room;
-        let Some((own, lane)) = lanes.at(ordinal(id)) else { return false };
-        let has_same_task = |other: &Lane| !other.backlog.is_empty() && other.topic_id() == lane.topic_id();
+        let Some((_, lane)) = lanes.at(ordinal(id)) else { return false };
         lane.kind == Kind::Key
             && lane.backlog.count() > 1
             && record.is_none_or(|record| record.absent().is_empty())
-            && !lanes.iter().any(|(id, other)| id != own && has_same_task(other))
+            && lane.topic_id().is_some_and(|task| self.lanes_of(task).nth(1).is_none())
+    }
+
+    /// Whether a lane in memory begins with a job of this task. It visits all lanes.
+    pub fn has_lane_of(&self, task: TopicId) -> bool {
+        self.lanes_of(task).next().is_some()
+    }
+
+    fn lanes_of(&self, task: TopicId) -> impl Iterator<Item = &Lane> {
+        self.room.lanes.iter().map(|(_, lane)| lane).filter(move |lane| !lane.backlog.is_empty() && lane.topic_id() == Some(task))
     }
 
     /// `is_loaded` means that the lanes of the message and its key are in memory if they exist. A doubt counts as "unfinished".

@@ -6,7 +6,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_delivery::{Capacity, Event, Reply, TaskList, Unadopted};
+use hqueue_delivery::{Capacity, Event, Reply, TaskList, TopicId, Unadopted};
 use hqueue_protocol::id::MessageId;
 
 use super::batch::Batch;
@@ -101,6 +101,9 @@ pub trait Source: Debug + Send + Sync {
 
     /// Whether later jobs of its key wait for this message, and the partition has no other key with its task.
     fn leads_only_key_of_task(&self, id: MessageId) -> bool;
+
+    /// Whether an unfinished job of this task is known to be the first of its lane.
+    fn has_lane_of(&self, task: TopicId) -> bool;
 
     /// Asks for a write of the checkpoint, which includes the partition's dead letters in a row.
     fn store_checkpoint(self: Arc<Self>);

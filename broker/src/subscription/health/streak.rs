@@ -194,11 +194,6 @@ impl FailureStreak {
         self.dead.get(&partition).copied().unwrap_or(0)
     }
 
-    /// Whether this partition has made enough dead letters to reach the limit, and no other has any.
-    pub(super) fn is_filled_by(&self, partition: i16) -> bool {
-        self.is_failing() && self.dead_in(partition) == self.dead()
-    }
-
     /// The partitions for which that number has changed since the last call.
     pub fn take_changed(&mut self) -> BTreeSet<i16> {
         std::mem::take(&mut self.changed)

@@ -57,11 +57,6 @@ impl TaskHealth {
         Grounds::new(self.has_worked(suspicion.since), has_place)
     }
 
-    /// Whether the task has reached its limit in this partition, and is not known to fail in another.
-    pub fn is_failing_only_in(&self, partition: i16) -> bool {
-        self.streak.is_filled_by(partition) && self.waiting.iter().all(|other| *other == partition)
-    }
-
     /// Notes that a partition waits for the task's next success.
     pub fn on_failed(&mut self, partition: i16, now: Instant) {
         self.failing_since.get_or_insert(now);

@@ -5,7 +5,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_delivery::{Capacity, Event, HoldEvent, MessageState, Reply, TaskPolicy, Unadopted};
+use hqueue_delivery::{Capacity, Event, HoldEvent, MessageState, Reply, TaskPolicy, TopicId, Unadopted};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
@@ -241,6 +241,10 @@ impl Source for SubscriptionWorker {
 
     fn leads_only_key_of_task(&self, id: MessageId) -> bool {
         self.lock().delivery.details().leads_only_key_of_task(id)
+    }
+
+    fn has_lane_of(&self, task: TopicId) -> bool {
+        self.lock().delivery.details().has_lane_of(task)
     }
 
     fn store_checkpoint(self: Arc<Self>) {

@@ -19,10 +19,20 @@ pub(super) const DAY: i64 = 86_400;
 
 /// Creates a queue with a partition for each broker, and breaks [`BROKEN`].
 pub(super) async fn create<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i64, options: &[(&str, &str)]) -> Shop<'a> {
+    create_partitions(cluster, brokers, brokers, ttl_seconds, options).await
+}
+
+async fn create_partitions<'a>(
+    cluster: &'a Cluster,
+    brokers: u8,
+    partitions: u8,
+    ttl_seconds: i64,
+    options: &[(&str, &str)],
+) -> Shop<'a> {
     let client = cluster.client_of(0);
     let spec = TQueueSpec {
         name: Some("q".into()),
-        partitions: Some(brokers.into()),
+        partitions: Some(partitions.into()),
         ttl_seconds: Some(ttl_seconds),
         ..Default::default()
     };
@@ -35,7 +45,7 @@ pub(super) async fn create<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i
         ..Default::default()
     };
     client.call::<rpc::AddSubscriber>(&rpc::AddSubscriberArgs { queue_name: "q".into(), spec }).await.unwrap();
-    let shop = Shop::new(cluster, brokers, brokers.into());
+    let shop = Shop::new(cluster, brokers, partitions.into());
     shop.set_broken([BROKEN]);
     shop
 }
@@ -43,6 +53,14 @@ pub(super) async fn create<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i
 /// The same, with a worker for both tasks.
 pub(super) async fn open<'a>(cluster: &'a Cluster, brokers: u8, ttl_seconds: i64, options: &[(&str, &str)]) -> Shop<'a> {
     let mut shop = create(cluster, brokers, ttl_seconds, options).await;
+    shop.add_worker(4, [BROKEN, STEADY]);
+    sleep(WARM_UP).await;
+    shop
+}
+
+/// The same on one broker, with quick retries.
+async fn open_partitions(cluster: &Cluster, partitions: u8) -> Shop<'_> {
+    let mut shop = create_partitions(cluster, 1, partitions, DAY, &QUICK_RETRIES).await;
     shop.add_worker(4, [BROKEN, STEADY]);
     sleep(WARM_UP).await;
     shop
@@ -193,12 +211,16 @@ fn a_run_of_bad_jobs_in_the_only_key_of_a_task_is_no_outage() {
     simulate(seeds(2), async || {
         let cluster = Cluster::default();
         let broker = Broker::start_alone(&cluster).await;
-        let shop = open(&cluster, 1, DAY, &QUICK_RETRIES).await;
+        let shop = open_partitions(&cluster, 4).await;
+        // The dead letters of other keys count for the limit, but those keys wait for nothing.
+        let earlier = 4;
+        shop.put(&jobs(BROKEN, 1..1 + earlier)).await;
+        keep_working(&shop, 5).await;
         let bad: Vec<_> = (0..2 * MAX_DEAD).flat_map(|_| jobs(BROKEN, 0..1)).collect();
         shop.put(&bad).await;
         keep_working(&shop, 40).await;
         // Nothing waits for the last one.
-        assert_eq!(shop.letters().await.len(), 2 * MAX_DEAD - 1);
+        assert_eq!(shop.letters().await.len(), earlier + 2 * MAX_DEAD - 1);
 
         let _broker = broker.restart(&cluster, SECOND).await;
         sleep(WARM_UP).await;
@@ -208,7 +230,24 @@ fn a_run_of_bad_jobs_in_the_only_key_of_a_task_is_no_outage() {
         shop.put(&jobs(BROKEN, 0..1)).await;
         keep_working(&shop, 40).await;
         assert!(shop.has_run(good));
-        assert_eq!(shop.letters().await.len(), 4 * MAX_DEAD);
+        assert_eq!(shop.letters().await.len(), earlier + 4 * MAX_DEAD);
+    });
+}
+
+#[test]
+fn two_keys_in_different_partitions_are_spared() {
+    simulate(seeds(2), async || {
+        let cluster = Cluster::default();
+        let broker = Broker::start_alone(&cluster).await;
+        let shop = open_partitions(&cluster, 4).await;
+        for _ in 0..2 * MAX_DEAD {
+            shop.put(&jobs(BROKEN, 0..2)).await;
+        }
+        keep_working(&shop, 30).await;
+        let _broker = broker.restart(&cluster, SECOND).await;
+        sleep(WARM_UP).await;
+        keep_working(&shop, 20).await;
+        assert_eq!(shop.recover().await.len(), MAX_DEAD);
     });
 }
 

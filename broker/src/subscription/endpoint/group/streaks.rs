@@ -1,7 +1,7 @@
 //! Keeps the streaks of a subscriber and its tasks in step with the partitions, their checkpoints and the other brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use hqueue_delivery::{AttemptLimit, Event, FailureCause, ReportedLetter, TopicId, Verdict, judge};
 use hqueue_metadata::{Progress, SubscriptionConfig, SubscriptionOptions};
@@ -20,6 +20,14 @@ impl EndpointGroup {
         inner.tasks.reconfigure(options);
         drop(inner);
         self.with_all_streaks(|streak| streak.set_limit(options.max_dead_in_a_row));
+    }
+
+    /// Lets the failures of other partitions take this one's jobs into account, even before it has a failure of its own.
+    pub fn add_partition(&self, source: &Arc<dyn Source>) {
+        let mut inner = self.inner.lock();
+        if inner.tasks.is_enabled() {
+            inner.counted.insert(source.partition(), Arc::downgrade(source));
+        }
     }
 
     /// Continues the streaks that were stored with a partition's checkpoint.
@@ -131,9 +139,15 @@ impl EndpointGroup {
     ///
     /// The failures of a single key do not show an outage. They may be a run of bad jobs, and no other key would ever end the wait.
     pub(super) fn holds_up_others(&self, source: &dyn Source, batch: &Batch, task: TopicId) -> bool {
-        let is_local = |health: &TaskHealth| health.is_failing_only_in(source.partition());
-        let may_be_one_key = self.inner.lock().tasks.get(task).is_some_and(is_local);
-        source.holds_up_others(batch.first) || (may_be_one_key && source.leads_only_key_of_task(batch.first))
+        if source.holds_up_others(batch.first) {
+            return true;
+        }
+        let is_at_limit = self.inner.lock().tasks.get(task).is_some_and(|health| health.streak.is_failing());
+        if !is_at_limit || !source.leads_only_key_of_task(batch.first) {
+            return false;
+        }
+        let partitions: Vec<_> = self.inner.lock().counted.values().filter_map(Weak::upgrade).collect();
+        !partitions.iter().any(|other| other.partition() != source.partition() && other.has_lane_of(task))
     }
 
     /// Whether the jobs of some task wait for the end of its outage, although other tasks succeed.
