@@ -213,7 +213,10 @@ impl JobOutcome {
     fn add_verdict(&mut self, facts: &Facts, verdict: &Verdict) {
         match verdict {
             Verdict::InFlight(call) => {
-                self.attempts = self.attempts.max(call.attempts).saturating_add(1);
+                // The history is read later than the calls in flight, so it may have the result of this one already.
+                let is_recorded =
+                    facts.past.iter().any(|past| past.event.at >= call.began && past.own_result(facts.id).is_some());
+                self.attempts = self.attempts.saturating_add((!is_recorded).into()).max(call.attempts.saturating_add(1));
                 self.worker = Some(Arc::clone(&call.endpoint));
                 self.started = Some(call.began);
             }

@@ -7,6 +7,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
 use super::facts::{Facts, Held, Letter, Past};
+use super::outcome::JobOutcome;
 use super::verdict::{Reason, Verdict, Wait, explanation};
 use super::words;
 use crate::subscription::MessageState::{self, Blocked, DeadLettering, Ready};
@@ -266,6 +267,18 @@ fn the_history_settles_a_doubt_unless_the_message_was_replayed() {
     assert_eq!(outcome(&in_doubt), "succeeded");
     assert_eq!(outcome(&with(in_doubt, |_, s| s.replayed = Some(Moment(i64::MAX)))), "queued backlog");
     assert_eq!(outcome(&with(facts(5), |_, s| s.doubt = Some(StandingDoubt::Running))), "running recovering");
+}
+
+#[test]
+fn a_call_that_ends_during_the_lookup_is_one_attempt() {
+    let attempts = |began: Moment| {
+        let facts = Facts { past: vec![consumed(10, 10, 10)], ..facts(5) };
+        let facts = with(facts, |_, s| s.calls = vec![InFlightCall { began, ..on_its_way(10, 10) }]);
+        JobOutcome::of(&facts, &explanation(&facts)).into_wire(String::new()).attempts
+    };
+    let ended = consumed(10, 10, 10).event.at;
+    assert_eq!(attempts(Moment(ended.0 - 3)), Some(3));
+    assert_eq!(attempts(Moment(ended.0 + 3)), Some(4));
 }
 
 #[test]
