@@ -21,7 +21,8 @@ use crate::progress;
 /// Check the data directory of a stopped broker, or a backup of it.
 ///
 /// Verifies every checksum and reports damaged blocks, missing files and unsupported formats. Nothing is written, so it also works on a
-/// read-only snapshot. Exit code 0: no problems; 1: problems were found, or the directory cannot be checked.
+/// read-only snapshot. It does not check what is stored in PostgreSQL or HBase. Exit code 0: no problems; 1: problems were found,
+/// or the directory cannot be checked.
 #[derive(Args, Debug)]
 pub(crate) struct Verify {
     /// The directory that was given to --data.
