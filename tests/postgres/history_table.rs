@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use hqueue_storage::HistoryRow;
+use hqueue_storage::clock::Clock;
 use hqueue_storage::conformance::{Queue, START_MS};
 use hqueue_storage::store::{MessageStore, QueueSpec, SizeLimit, WhenFull};
 use hqueue_tests::postgres::Postgres;
