@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from distance_bed import Clients, Cluster
+from main import DEFAULT_ROUNDS
 from paths import DATA, SOURCE
 from processes import Failure, Processes
 from tables import table
@@ -16,7 +17,6 @@ from wording import rounded
 
 Figures = Iterator[tuple[str, float]]
 
-ROUNDS = 3
 WORKERS = 200
 # A process for each worker would need gigabytes.
 WORKER_PROCESSES = 10
@@ -36,7 +36,7 @@ WARM_UP_SECONDS = 1
 
 
 def attach(delay_ms: float) -> Figures:
-    for _ in range(ROUNDS):
+    for _ in range(DEFAULT_ROUNDS):
         with Processes(DATA) as processes:
             cluster = Cluster(processes, delay_ms)
             fleet = [Clients(cluster, WORKERS // WORKER_PROCESSES) for _ in range(WORKER_PROCESSES)]
@@ -65,7 +65,7 @@ def lookups(delay_ms: float) -> Figures:
             return enqueues, [took for each in polling for took in each.result()]
 
         measure(pollers, 0, WARM_UP_SECONDS)
-        for _ in range(ROUNDS):
+        for _ in range(DEFAULT_ROUNDS):
             alone, _ = measure([], 0)
             yield "Enqueues alone: median in ms", median_ms(alone)
             yield "Enqueues alone: p90 in ms", p90_ms(alone)
