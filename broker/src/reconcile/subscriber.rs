@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{Notifications, Record, SubscriberRecord, SubscriptionRecord, TopicsRecord, is_webhook, paths};
+use hqueue_metadata::{FormerTtl, Notifications, Record, SubscriberRecord, SubscriptionRecord, TopicsRecord, is_webhook, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::{KEY_HEADER, partition_of_key};
@@ -40,7 +40,17 @@ pub async fn drain(subscription: Arc<Subscription>) {
 
 impl Retention for Weak<Queue> {
     fn time_left(&self, id: MessageId) -> Duration {
-        Duration::from_millis(id.timestamp.saturating_add(self.ttl_ms()).saturating_sub(Moment::now().0).max(0).unsigned_abs())
+        let Some((record, _)) = self.upgrade().map(|queue| queue.record()) else {
+            return Duration::from_millis(i64::MAX.unsigned_abs());
+        };
+        let now = Moment::now().0;
+        // What has expired under a shorter TTL stays expired. Like the store, this distrusts a change that lies in the future.
+        let former = record.former_ttl.map(|former| FormerTtl { until: former.until.min(now), ..former });
+        if former.is_some_and(|former| id.timestamp < former.cutoff()) {
+            return Duration::ZERO;
+        }
+        let expires_ms = id.timestamp.saturating_add(record.ttl_seconds.saturating_mul(1000));
+        Duration::from_millis(expires_ms.saturating_sub(now).max(0).unsigned_abs())
     }
 
     fn ttl_ms(&self) -> i64 {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hqueue_coordination::Coordinator;
 use hqueue_metadata::paths;
-use hqueue_protocol::generated::{TMessage, TQueueSpec, TSubscriberSpec};
+use hqueue_protocol::generated::{TMessage, TPushFailure, TQueueChanges, TQueueSpec, TSubscriberSpec};
 use hqueue_protocol::rpc;
 use tokio::time::sleep;
 
@@ -39,6 +39,12 @@ async fn put(cluster: &Cluster, topic: &str) {
     let messages = vec![TMessage { topic: Some(topic.into()), ..Label { key: 0, number: 0 }.message(0) }];
     let args = rpc::PutMessagesWithPidArgs { queue_name: "q".into(), partition: 0, messages };
     cluster.client_of(0).call::<rpc::PutMessagesWithPid>(&args).await.unwrap();
+}
+
+async fn set_ttl(cluster: &Cluster, seconds: i64) {
+    let changes = TQueueChanges::new(None, seconds, None, None, None, None, None);
+    let args = rpc::AlterQueueArgs { queue_name: "q".into(), changes, dry_run: false };
+    cluster.client_of(0).call::<rpc::AlterQueue>(&args).await.unwrap();
 }
 
 async fn figure(broker: &Broker, name: &str) -> i64 {
@@ -99,6 +105,29 @@ fn a_scrape_does_not_wake_a_resting_partition() {
         assert_eq!(STATES_BUILT.get(), before);
         put(&cluster, "wanted").await;
         assert_eq!(STATES_BUILT.get(), before + 1, "the partition was resting");
+    });
+}
+
+#[test]
+fn a_job_that_expired_under_a_former_ttl_is_not_in_the_lag() {
+    simulate(seeds(1), async || {
+        let cluster = Cluster::default();
+        let broker = Broker::start_alone(&cluster).await;
+        create(&cluster, &[("ordering", "key"), ("retry-min", "1m")]).await;
+        set_ttl(&cluster, 3600).await;
+        let handler = Arc::new(|_| (Duration::ZERO, Some(TPushFailure::FAILED)));
+        let consumer = Consumer { queue: "q", history: Arc::default(), handler };
+        let _worker = Worker::start(&consumer, 1, &cluster, &Host::new(10));
+        put(&cluster, "wanted").await;
+        sleep(5 * SECOND).await;
+        assert_eq!(figure(&broker, "hqueue_lag_messages{").await, 1);
+
+        set_ttl(&cluster, 1).await;
+        set_ttl(&cluster, 3600).await;
+        put(&cluster, "wanted").await;
+        let args = rpc::ListSubscribersArgs { queue_name: "q".into() };
+        let subscribers = cluster.client_of(0).call::<rpc::ListSubscribers>(&args).await.unwrap();
+        assert_eq!(subscribers[0].lag_messages, Some(1));
     });
 }
 
