@@ -43,6 +43,13 @@ impl PartitionState for Token {}
 pub(crate) struct Fenced(pub(crate) Arc<Table>);
 
 impl Fenced {
+    /// The token of each partition, which changes with every takeover.
+    #[allow(dead_code, reason = "only the broker's simulation delays takeovers")]
+    pub(crate) fn tokens(&self, range: Range<i16>) -> Vec<u64> {
+        let partitions = self.0.partitions.lock();
+        range.map(|partition| partitions.get(&partition).map_or(0, |stored| stored.token)).collect()
+    }
+
     fn fenced_rows(&self, rows: &Arc<TableRows>, owned: &Arc<Partitions<Token>>) -> Arc<dyn DelayTable> {
         let table = Arc::clone(&self.0);
         let owned = Arc::clone(owned);

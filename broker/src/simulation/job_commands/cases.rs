@@ -273,8 +273,15 @@ fn jobs_are_cancelled_while_the_dead_letter_queue_is_offline() {
         cluster.database.lock_of("q.dlq").begin(2 * MINUTE);
         let offline_until = Instant::now() + 2 * MINUTE;
         let _restarted = other.crash(cluster, PROMPTLY).await;
-        assert_eq!(cancel(&scene, queued).await, Some(true));
-        assert_eq!(cancel(&scene, running).await, Some(true));
+        for job in [queued, running] {
+            // The balancer may be moving the job's partition, which a client answers by trying again.
+            let mut is_applied = cancel(&scene, job).await;
+            while is_applied.is_none() && Instant::now() < offline_until {
+                sleep(millis(100..500)).await;
+                is_applied = cancel(&scene, job).await;
+            }
+            assert_eq!(is_applied, Some(true));
+        }
         await_status(&scene, last, "succeeded").await;
         let args = rpc::RetryJobArgs { queue_name: "q".into(), job_id: scene.id_of(dead), subscriber: Vec::new() };
         assert!(cluster.client().call::<rpc::RetryJob>(&args).await.unwrap_err().is_retryable());

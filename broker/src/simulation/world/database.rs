@@ -234,7 +234,16 @@ impl Backend for Remote {
         range: Range<i16>,
         claim: Claim,
     ) -> Result<Vec<Acquired<Token>>, StoreError> {
-        self.link.run(self.table.acquire(owned, range, claim)).await
+        // As in PostgreSQL, this is a compare-and-set: the request of a broker that was paused cannot replace a later owner.
+        let replaced = self.table.tokens(range.clone());
+        let was_current = owned.is_current(claim.session);
+        let take_over = async {
+            if !was_current || self.table.tokens(range.clone()) != replaced {
+                return Err(StoreError::NotHeld { partition: range.start, reason: "another broker has taken it over" });
+            }
+            self.table.acquire(owned, range, claim).await
+        };
+        self.link.run(take_over).await
     }
 
     async fn write(&self, owned: &Partitions<Token>, chunks: &[Chunk], deadline: Instant) -> Result<(), StoreError> {

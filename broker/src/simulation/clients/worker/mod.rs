@@ -226,9 +226,11 @@ impl Worker {
             drop(to_broker.try_send(TConsumerFrame::new(vec![result], None, None, kept.filter(|kept| *kept == 0), None)));
         };
         let messages = push.messages.as_deref().unwrap_or_default();
+        // A push can cross the request to leave. The SDKs give it back.
+        let is_leaving = self.state.lock().is_leaving;
         if messages.is_empty() {
             return answer(0, None, None);
-        } else if self.state.lock().busy_threads == self.threads {
+        } else if is_leaving || self.state.lock().busy_threads == self.threads {
             return answer(0, None, Some(0));
         }
         self.state.lock().busy_threads += 1;
