@@ -414,11 +414,24 @@ impl Hold {
     /// The runs of a result that are valid and reach beyond this checkpoint, whether or not their order lets a claim apply them.
     pub fn valid_runs(&self, result: &Finished, checkpoint: MessageId) -> IdRanges {
         let runs = result.runs.iter().map(|run| id_of(run.0.start)..=id_of(run.0.end - 1));
-        runs.filter(|ids| *ids.end() > checkpoint && self.accepts(result.proof, *ids.end())).collect()
+        runs.filter(|ids| *ids.end() > checkpoint && self.accepts_result(result, *ids.end())).collect()
     }
 
-    /// Whether a result for this message is valid.
+    /// Whether a run of this message under this proof can count, whichever worker reports it.
     pub fn accepts(&self, proof: Proof, id: MessageId) -> bool {
+        self.is_valid(proof, id, || self.lists(id))
+    }
+
+    /// Whether this result counts for this message.
+    ///
+    /// A listed job may have begun in an earlier epoch. Another worker's result of such an epoch is that of a former run, which may
+    /// precede the repeat of an earlier job of its key.
+    pub(super) fn accepts_result(&self, result: &Finished, id: MessageId) -> bool {
+        let job = result.worker_id.map(|worker| Job { message: Some(id), is_running: true, worker });
+        self.is_valid(result.proof, id, || job.is_some_and(|job| self.awaited.contains(&job)))
+    }
+
+    fn is_valid(&self, proof: Proof, id: MessageId, is_listed: impl FnOnce() -> bool) -> bool {
         #[cfg(test)]
         if super::planted::FAULT.get() == Some(super::planted::Fault::AcceptsStaleResults) {
             return true;
@@ -429,7 +442,7 @@ impl Hold {
             (Proof::Epoch(reported), Some((epoch, _))) => {
                 // A long job outlasts a backup or a `resume`, which start a new lineage and replay nothing.
                 let is_unreplayed = || self.lineages.covers(reported, id) && !self.ahead.contains(&id);
-                reported == epoch || (self.lists(id) && (reported.has_lineage_of(epoch) || is_unreplayed()))
+                reported == epoch || (is_listed() && (reported.has_lineage_of(epoch) || is_unreplayed()))
             }
             (Proof::Epoch(_), None) => false,
         }

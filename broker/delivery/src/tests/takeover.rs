@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::owners::{Owners, result};
+use super::owners::{Owners, reported_by, result};
 use super::random::seeds;
 use super::*;
 use crate::takeover::planted::{FAULT, Fault};
@@ -161,8 +161,26 @@ fn the_result_of_a_listed_job_outlasts_a_backup_but_not_a_replay() {
         fixture.delivery.handle(event.clone(), fixture.now);
         fixture.disk.store_node(&mut fixture.delivery, fixture.now);
         fixture.crash();
-        apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
+        apply(&mut fixture, [reported_by(7, result(epoch, id(1), CONSUMED, 0))]);
         assert_eq!(fixture.checkpoint(), id(checkpoint), "{event:?}");
+    }
+}
+
+#[test]
+fn a_result_of_an_earlier_epoch_counts_only_for_the_worker_that_has_the_job() {
+    for (reporter, checkpoint) in [(7, 1), (8, 0)] {
+        let (mut fixture, epoch) = after_crash();
+        let call = fixture.adopt(&[1]).unwrap();
+        fixture.hold(HoldEvent::Running { call, worker: Some(7), message: Some(id(1)) });
+        fixture.hold(HoldEvent::Reported(fixture.now));
+        fixture.now += 2 * JOB_GRACE;
+        assert!(matches!(fixture.delivery.poll(Demand::Recovery, fixture.now), Some(Action::Recover(Recovery::Collect(_)))));
+        fixture.hold(HoldEvent::Collected { is_leaving: false });
+        assert_ne!(fixture.epoch(), epoch);
+        fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+        fixture.crash();
+        apply(&mut fixture, [reported_by(reporter, result(epoch, id(1), CONSUMED, 0))]);
+        assert_eq!(fixture.checkpoint(), id(checkpoint), "reported by {reporter}");
     }
 }
 
