@@ -88,6 +88,7 @@ impl Scene {
         if matches!(step, Step::Crash | Step::Failover) {
             self.truth.lock().crashes.push(Instant::now());
         }
+        let began = Instant::now();
         let cluster = &self.cluster;
         match step {
             Step::Restart => {
@@ -108,6 +109,7 @@ impl Scene {
             Step::SeekForward => return self.seek("latest".to_owned(), false).await,
             Step::SeekBack | Step::Replay | Step::Redrive => return self.repeat(step).await,
         }
+        self.truth.lock().takeovers.push(began..Instant::now() + RECOVERY);
         sleep(RECOVERY).await;
     }
 
@@ -140,7 +142,9 @@ impl Scene {
             self.insist::<rpc::RedriveDeadLetters>(args).await;
         } else {
             let position = format!("{}:0", Moment::now().0 - fastrand::i64(500..15_000));
+            let began = Instant::now();
             self.seek(position, matches!(step, Step::Replay)).await;
+            self.truth.lock().replays.push(began..Instant::now());
         }
         self.truth.lock().repeated = Some(Instant::now());
     }

@@ -66,6 +66,10 @@ pub(super) struct Truth {
     /// When the latest command that repeats jobs was certainly in effect. It is in the future while the command runs.
     pub(super) repeated: Option<Instant>,
     pub(super) crashes: Vec<Instant>,
+    /// When each seek back took effect.
+    pub(super) replays: Vec<Range<Instant>>,
+    /// From each stop of a broker until the next owners have heard the workers.
+    pub(super) takeovers: Vec<Range<Instant>>,
     pub(super) has_skipped: bool,
     pub(super) has_history: bool,
     pub(super) seen: Seen,
@@ -85,6 +89,12 @@ impl Truth {
         failure
     }
 
+    /// A seek back makes the results of earlier pushes void. The history still shows such a run if an owner has seen it end.
+    fn may_be_void(&self, run: &Run) -> bool {
+        let spans_replay = self.replays.iter().any(|replay| run.time.start < replay.end + TRANSIT && replay.start < run.time.end);
+        spans_replay && self.takeovers.iter().any(|takeover| takeover.contains(&run.time.end))
+    }
+
     /// Checks an answer that has just arrived.
     pub(super) fn check(&mut self, label: Label, asked: Instant, status: &TJobStatus) {
         let history = self.history.lock();
@@ -92,7 +102,7 @@ impl Truth {
         let has_ended = |succeeds| all.iter().any(|run| run.succeeds == succeeds && run.time.end <= Instant::now());
         // A worker drops the result of a cancelled run.
         let reported = || all.iter().filter(|run| !history.cancelled.contains(&(label, run.time.start)));
-        let known_success = reported().rfind(|run| run.succeeds && run.time.end + TRANSIT < asked);
+        let known_success = reported().rfind(|run| run.succeeds && run.time.end + TRANSIT < asked && !self.may_be_void(run));
         let is_near_crash =
             |run: &Run| self.crashes.iter().any(|at| run.time.start < *at + TRANSIT && *at < run.time.end + UNSTORED);
         let is_finished = known_success.is_some_and(|run| self.repeated < Some(run.time.start - TRANSIT) && !is_near_crash(run));
