@@ -98,10 +98,9 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allow
     let is_parked = |lanes: &Lanes, id| lanes.get(id).is_some_and(|lane| lane.is_parked);
     evict_last_first(lanes, surplus(lanes, allowance), &is_parked);
     for (topic, share) in shares(lanes, allowance) {
-        // The first lanes of each class would be loaded again at once, and so would the last fronts that came from parking.
+        // The first lanes of each class would be loaded again at once.
         let low = if share == 0 { 0 } else { Sizes::of(share).low };
-        let side_fronts = |lanes: &Lanes| Some(lanes.index().pool(topic)?.groups()?.side_fronts());
-        let stays_away = |lanes: &Lanes, id| !is_parked(lanes, id) || side_fronts(lanes) > Some(low);
+        let stays_away = |lanes: &Lanes, id| !is_last_front(lanes, topic, id, low);
         let filed: Vec<_> = lanes.index().pool(topic).iter().flat_map(|pool| pool.files().classes().iter()).collect();
         for class in filed.into_iter().rev() {
             let later = lanes.index().pool(topic).into_iter().flat_map(|pool| pool.files().iter(class, 0)).skip(low);
@@ -112,6 +111,16 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allow
     }
     record.note_overflow(lanes, allowance);
     record.review_keys(lanes, allowance);
+}
+
+/// Whether evicting this lane would leave its pool with fewer than `low` side fronts, so that parked lanes are loaded.
+///
+/// That also applies to a lane that is not parked itself. Otherwise it and a parked lane could displace each other forever.
+fn is_last_front(lanes: &Lanes, topic: Option<TopicId>, id: LaneId, low: usize) -> bool {
+    let groups = lanes.index().pool(topic).and_then(|pool| pool.groups());
+    let has_parked = groups.is_some_and(|groups| groups.parking().bytes() > 0);
+    let is_front = |lane: &Lane| lane.is_parked || (has_parked && lane.is_side() && lane.class.is_ready());
+    lanes.get(id).is_some_and(is_front) && groups.is_none_or(|groups| groups.side_fronts() <= low)
 }
 
 fn evict_lane(record: &mut Record, lanes: &mut Lanes, id: LaneId) {

@@ -134,7 +134,8 @@ impl Ledger {
 #[test]
 fn each_message_ends_exactly_once_under_expiry_truncation_seeks_and_filters() {
     let mut seen = BTreeSet::new();
-    for seed in seeds(12) {
+    // With seed 21, a parked lane and another side lane compete for the last of the memory.
+    for seed in seeds(12).chain([21]) {
         let mut ledger = Ledger::new(model(seed));
         ledger.model.delivery.check_every = SPARSE_CHECKS;
         ledger.model.set_parallelism(Parallelism::new(fastrand::u32(1..3), true));
