@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::truth::{Kind, Seen, Truth};
+use super::truth::{Kind, Replay, Seen, Truth};
 use crate::simulation::clients::consumer::ConsumerWith;
 use crate::simulation::clients::worker::{JobHandler, Worker};
 use crate::simulation::cluster::{Broker, Cluster, SESSION_TIMEOUT};
@@ -141,10 +141,10 @@ impl Scene {
             let args = rpc::RedriveDeadLettersArgs { queue_name: "q".into(), subscriber: "s".into(), ids: Vec::new() };
             self.insist::<rpc::RedriveDeadLetters>(args).await;
         } else {
-            let position = format!("{}:0", Moment::now().0 - fastrand::i64(500..15_000));
+            let from_ms = Moment::now().0 - fastrand::i64(500..15_000);
             let began = Instant::now();
-            self.seek(position, matches!(step, Step::Replay)).await;
-            self.truth.lock().replays.push(began..Instant::now());
+            self.seek(format!("{from_ms}:0"), matches!(step, Step::Replay)).await;
+            self.truth.lock().replays.push(Replay { time: began..Instant::now(), from_ms });
         }
         self.truth.lock().repeated = Some(Instant::now());
     }

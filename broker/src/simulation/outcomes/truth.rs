@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use hqueue_protocol::JobId;
 use hqueue_protocol::generated::{TJobStatus, TPushFailure};
 use tokio::time::Instant;
 
@@ -58,6 +59,15 @@ struct Run {
     succeeds: bool,
 }
 
+/// A seek back.
+#[derive(Debug)]
+pub(super) struct Replay {
+    /// It took effect within this time.
+    pub(super) time: Range<Instant>,
+    /// It repeats the jobs with this timestamp or a later one.
+    pub(super) from_ms: i64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Truth {
     pub(super) jobs: Vec<(Label, String)>,
@@ -66,8 +76,7 @@ pub(super) struct Truth {
     /// When the latest command that repeats jobs was certainly in effect. It is in the future while the command runs.
     pub(super) repeated: Option<Instant>,
     pub(super) crashes: Vec<Instant>,
-    /// When each seek back took effect.
-    pub(super) replays: Vec<Range<Instant>>,
+    pub(super) replays: Vec<Replay>,
     /// From each stop of a broker until the next owners have heard the workers.
     pub(super) takeovers: Vec<Range<Instant>>,
     pub(super) has_skipped: bool,
@@ -89,10 +98,17 @@ impl Truth {
         failure
     }
 
-    /// A seek back makes the results of earlier pushes void. The history still shows such a run if an owner has seen it end.
-    fn may_be_void(&self, run: &Run) -> bool {
-        let spans_replay = self.replays.iter().any(|replay| run.time.start < replay.end + TRANSIT && replay.start < run.time.end);
-        spans_replay && self.takeovers.iter().any(|takeover| takeover.contains(&run.time.end))
+    /// A seek back voids earlier pushes of the jobs that it repeats. The history still shows such a run if an owner has seen it end.
+    fn may_be_void(&self, label: Label, run: &Run) -> bool {
+        let spans = |replay: &&Replay| run.time.start < replay.time.end + TRANSIT && replay.time.start < run.time.end;
+        let is_replayed = self.replays.iter().filter(spans).any(|replay| replay.from_ms <= self.timestamp(label));
+        is_replayed && self.takeovers.iter().any(|takeover| takeover.contains(&run.time.end))
+    }
+
+    fn timestamp(&self, label: Label) -> i64 {
+        let (_, job) = self.jobs.iter().find(|(other, _)| *other == label).unwrap();
+        let Ok(JobId::Stored { id, .. }) = job.parse() else { panic!("{job} is not the id of a stored job") };
+        id.timestamp
     }
 
     /// Checks an answer that has just arrived.
@@ -102,7 +118,8 @@ impl Truth {
         let has_ended = |succeeds| all.iter().any(|run| run.succeeds == succeeds && run.time.end <= Instant::now());
         // A worker drops the result of a cancelled run.
         let reported = || all.iter().filter(|run| !history.cancelled.contains(&(label, run.time.start)));
-        let known_success = reported().rfind(|run| run.succeeds && run.time.end + TRANSIT < asked && !self.may_be_void(run));
+        let known_success =
+            reported().rfind(|run| run.succeeds && run.time.end + TRANSIT < asked && !self.may_be_void(label, run));
         let is_near_crash =
             |run: &Run| self.crashes.iter().any(|at| run.time.start < *at + TRANSIT && *at < run.time.end + UNSTORED);
         let is_finished = known_success.is_some_and(|run| self.repeated < Some(run.time.start - TRANSIT) && !is_near_crash(run));
