@@ -34,7 +34,7 @@ def test_a_warm_shutdown_has_no_deadline(shop, pool):
     assert re.search(r"max-run-time\W+7d", shop.broker.run("definitions", "celery"))
 
 
-@pools("threads")
+@pools("threads", "gevent")
 def test_a_shutdown_returns_prefetched_tasks_without_a_copy_or_an_attempt(shop, pool):
     shop.add_subscriber("--max-attempts", "1")
     shop.settings["worker_prefetch_multiplier"] = 4
@@ -137,11 +137,15 @@ def test_a_worker_keeps_its_slots_when_celery_reconnects(shop, pool):
     result = shop.step.delay("long", is_held=True)
     shop.begun(1)
     shop.app.control.broadcast("break_connection")
-    assert shop.begun(2) == ["long", "long"]
+    # Celery 5.3 forgets which children are busy when it reconnects, so the repeat may wait in the child of the first run.
+    wait(lambda: worker.output.count(f"[{result.id}] received") == 2)
+    if pool != "prefork" or celery.VERSION >= (5, 7):
+        shop.begun(2)
     wait(lambda: [each["slots"] for each in shop.subscription()["workers"]] == [3])
     shop.release()
     assert result.get(TIMEOUT) == "long+"
     wait_until_consumed(shop.broker, "celery")
+    assert shop.begun() == ["long", "long"]
     shop.wait_for_pong()
     worker.stop()
 

@@ -87,3 +87,7 @@ class HQueue(bootsteps.StartStopStep):  # type: ignore[misc]
     def stop(self, consumer: Any) -> None:
         if self._sweeps is not None:
             self._sweeps.cancel()
+
+    def shutdown(self, consumer: Any) -> None:
+        """Runs after the pool has stopped. Celery 5.3 would drop the acknowledgements of its last greenlets, and their tasks would run again."""
+        consumer.perform_pending_operations()
