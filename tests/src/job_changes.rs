@@ -73,9 +73,16 @@ pub fn enqueue(broker: &Broker, task: &str, value: &str) -> String {
 /// Waits for a state, also through a failover, and returns the status.
 #[track_caller]
 pub fn reach(broker: &Broker, job: &str, state: &str) -> Value {
+    let mut seen = Value::Null;
     wait_for(&format!("job {job} is {state}"), PATIENCE, || {
         let reply = Http::new(broker).send("GET", &format!("queues/q/jobs/{job}?subscriber=tasks"), "");
-        (reply.status != 503).then(|| reply.ok()).filter(|status| status["state"] == state)
+        let status = (reply.status != 503).then(|| reply.ok())?;
+        if status["state"] != state && status["state"] != seen {
+            // The test shows this only if it fails.
+            eprintln!("waiting for {state}: {status}");
+            seen = status["state"].clone();
+        }
+        (status["state"] == state).then_some(status)
     })
 }
 
