@@ -39,6 +39,8 @@ pub struct Progress {
     pub jobs: BTreeMap<u64, Vec<MessageId>>,
     /// For workers whose list in `jobs` is empty: the messages of their pushes, in ascending order. Not all of them need have started.
     pub held: BTreeMap<u64, Vec<MessageId>>,
+    /// By epoch: the messages in `jobs` and `held` whose pushes had an earlier epoch than `epoch`, in ascending order.
+    pub job_epochs: BTreeMap<u64, Vec<MessageId>>,
     /// The dead letters that each worker is running.
     pub redriven: BTreeMap<u64, Vec<MessageId>>,
     /// The token of the subscriber's record of waiting messages, which the message store has. Only [`from_node`](Self::from_node) sets it.
@@ -59,6 +61,8 @@ pub struct Progress {
     pub lineages: BTreeMap<u32, MessageId>,
     /// The unfinished messages up to this one may have run without a known result.
     pub started_to: Option<MessageId>,
+    /// The messages up to this one may have been sent again after a run of an earlier epoch.
+    pub repeated_to: Option<MessageId>,
     /// Messages that have run ahead of an unfinished one, and have to run again after it.
     pub ahead: Vec<MessageId>,
     pub skips: Vec<PendingSkip>,
@@ -146,6 +150,8 @@ struct Fields {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     held: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    job_epochs: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     redriven: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     record: Option<Record>,
@@ -165,6 +171,8 @@ struct Fields {
     lineages: Option<Lineages>,
     #[serde(skip_serializing_if = "Option::is_none")]
     started_to: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repeated_to: Option<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     ahead: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -216,7 +224,8 @@ struct Finished {
 }
 
 impl Progress {
-    /// The payload of a checkpoint node, and whether it is complete. To stay within `max_bytes`, it omits `held` and `redriven`, and then the last ranges.
+    /// The payload of a checkpoint node, and whether it is complete. To stay within `max_bytes`, it omits `job_epochs`, then `held` and
+    /// `redriven`, and then the last ranges.
     #[must_use]
     pub fn to_payload(&self, checkpoint: Checkpoint, max_bytes: usize) -> (Vec<u8>, bool) {
         let mut ranges = self.finished.len();
@@ -225,11 +234,13 @@ impl Progress {
         };
         let mut held = format(&self.held);
         let mut redriven = format(&self.redriven);
+        let mut job_epochs = format(&self.job_epochs);
         loop {
-            let has_held = !(held.is_empty() && redriven.is_empty());
             let fields = Fields {
-                held: std::mem::take(&mut held),
-                redriven: std::mem::take(&mut redriven),
+                held: held.clone(),
+                redriven: redriven.clone(),
+                job_epochs: job_epochs.clone(),
+                repeated_to: self.repeated_to.map(|id| id.to_string()),
                 lineages: Lineages::new(&self.lineages, checkpoint),
                 dead_in_a_row: Some(self.dead_in_a_row).filter(|n| *n > 0),
                 dead_by_task: self.dead_by_task.iter().map(|(task, dead)| (format!("{task:x}"), *dead)).collect(),
@@ -254,7 +265,13 @@ impl Progress {
                 finished: self.first(ranges, checkpoint.id),
             };
             let payload = checkpoint.to_payload_with(fields);
-            if payload.len() > max_bytes && has_held {
+            if payload.len() > max_bytes && !job_epochs.is_empty() {
+                job_epochs.clear();
+                continue;
+            }
+            if payload.len() > max_bytes && !(held.is_empty() && redriven.is_empty()) {
+                held.clear();
+                redriven.clear();
                 continue;
             }
             if payload.len() <= max_bytes || ranges == 0 {
@@ -280,6 +297,7 @@ impl Progress {
             jobs: fields.jobs.iter().filter_map(|(worker, ids)| parse_jobs(worker, ids)).collect(),
             held: fields.held.iter().filter_map(|(worker, ids)| parse_held(worker, ids)).collect(),
             redriven: fields.redriven.iter().filter_map(|(worker, ids)| parse_held(worker, ids)).collect(),
+            job_epochs: fields.job_epochs.iter().filter_map(|(epoch, ids)| parse_held(epoch, ids)).collect(),
             discards: fields.discarded.unwrap_or_default(),
             replayed: fields.replayed,
             skips: fields.skips.iter().filter_map(SkipFields::parse).collect(),
@@ -287,6 +305,7 @@ impl Progress {
             cancels: fields.cancels.iter().filter_map(SkipFields::parse).collect(),
             selected: fields.selected.filter(Selection::is_valid),
             started_to: fields.started_to.and_then(|id| id.parse().ok()),
+            repeated_to: fields.repeated_to.and_then(|id| id.parse().ok()),
             ahead: fields.ahead.split_whitespace().filter_map(|id| id.parse().ok()).collect(),
             ..progress
         }

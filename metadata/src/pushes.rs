@@ -65,6 +65,19 @@ mod tests {
     }
 
     #[test]
+    fn the_epochs_of_jobs_are_the_first_to_give_way() {
+        let ids = vec![MessageId::new(9, 2), MessageId::new(12, 0)];
+        let smaller =
+            Progress { held: [(7, ids.clone())].into(), repeated_to: Some(MessageId::new(20, 1)), ..Progress::default() };
+        let progress = Progress { job_epochs: [(0xabc, ids)].into(), ..smaller.clone() };
+        let (payload, _) = progress.to_payload(at(6), 1000);
+        assert!(payload.ends_with(br#""job_epochs":{"abc":"9:2 3:0"},"repeated_to":"20:1"}"#));
+        assert_eq!(Progress::from_node(&payload, at(7)), progress);
+        let (payload, _) = progress.to_payload(at(6), payload.len() - 1);
+        assert_eq!(Progress::from_node(&payload, at(7)), smaller);
+    }
+
+    #[test]
     fn lineages_count_only_at_the_version_of_their_write() {
         let progress = Progress { lineages: [(0xabc, MessageId::new(9, 2))].into(), ..Progress::default() };
         let (payload, _) = progress.to_payload(at(6), 1000);

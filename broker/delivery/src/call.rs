@@ -129,4 +129,6 @@ pub struct Request {
     pub may_have_run: bool,
     /// Set if a worker should remember its results.
     pub epoch: Option<Epoch>,
+    /// For an adopted job: the epoch in which it began.
+    pub adopted_epoch: Option<Epoch>,
 }

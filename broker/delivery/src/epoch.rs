@@ -6,7 +6,7 @@
 /// result of a later job could skip its repeat, and leave the key with the effect of an earlier one.
 ///
 /// The upper half is the *lineage*. It changes only if earlier results are wrong in themselves, as after a seek.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Epoch(u64);
 
 impl Epoch {
@@ -32,7 +32,6 @@ impl Epoch {
         (self.0 >> 32) as u32
     }
 
-    /// An adopted job reports its result under the epoch of its push, of which only the lineage is known.
     pub const fn has_lineage_of(self, other: Self) -> bool {
         self.lineage() == other.lineage()
     }

@@ -693,7 +693,7 @@ impl Delivery {
     /// Completes the request of a call that has just begun, and charges a parallel key for it.
     fn send(&mut self, mut request: Request) -> Action {
         if let Some(first) = request.slices.first().map(|slice| slice.first) {
-            self.hold.on_send(&mut request, first);
+            self.hold.on_send(&mut self.calls, &mut request, first);
         }
         if let Some(pacer) = &mut self.pacer
             && let Some(call) = self.calls.get_mut(request.call)

@@ -155,6 +155,7 @@ fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)], is_
         id,
         state: CallState::Sent,
         began: lanes.rules().now,
+        epoch: None,
         parts,
         topics: TopicRuns::default(),
         lanes: ends.into_iter().collect(),

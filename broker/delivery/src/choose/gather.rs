@@ -113,6 +113,7 @@ pub fn gather(
         id,
         state: CallState::Sent,
         began: lanes.rules().now,
+        epoch: None,
         parts: SmallVec::new(),
         topics: TopicRuns::default(),
         lanes: SmallVec::new(),

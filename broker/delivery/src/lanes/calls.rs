@@ -12,6 +12,7 @@ use super::naming::{Group, LaneId};
 use super::set::Lanes;
 use crate::call::CallId;
 use crate::call_table::CallTable;
+use crate::epoch::Epoch;
 use crate::ids::{Mark, Ordinal, id_of};
 use crate::topic_runs::TopicRuns;
 
@@ -23,6 +24,8 @@ pub struct Job {
     /// False if the worker has several messages in the push, and may not have started this one.
     pub is_running: bool,
     pub worker: u64,
+    /// The epoch of its push, under which its worker reports it.
+    pub epoch: Option<Epoch>,
 }
 
 #[derive(Debug)]
@@ -41,6 +44,8 @@ pub struct OpenCall {
     pub id: CallId,
     pub state: CallState,
     pub began: Instant,
+    /// The epoch of its push. An adopted job keeps the one that it began in.
+    pub epoch: Option<Epoch>,
     /// The ids of its messages, as ascending ranges.
     pub parts: SmallVec<[(Ordinal, Ordinal); 1]>,
     /// The topics of its messages, if they were chosen by the tasks of a worker.
@@ -247,6 +252,12 @@ impl Calls {
 
     pub fn job_of(&self, id: CallId) -> Option<Job> {
         self.find(id)?.state.job()
+    }
+
+    pub fn set_epoch(&mut self, id: CallId, epoch: Option<Epoch>) {
+        if let Some(call) = self.tracked.get_mut(id) {
+            call.epoch = epoch;
+        }
     }
 
     /// Says which worker has a call in flight. Redriven messages are finished, so their jobs are not listed.

@@ -130,6 +130,8 @@ pub struct Hold {
     started_to: Ordinal,
     /// Some of them have been sent again, and the checkpoint has yet to pass the others.
     is_repeating: bool,
+    /// This owner or a former one may have sent the messages up to this one again. It is stored before the first push of an epoch.
+    repeated_to: Ordinal,
     /// Messages that have run ahead of an unfinished one. Other brokers still have the names and results of those runs.
     ahead: BTreeSet<MessageId>,
     /// A seek or a new order has released a job, so one that cannot be adopted is no sign of lost results.
@@ -156,6 +158,7 @@ impl Hold {
             inherited_to: last.map_or(0, ordinal),
             started_to: progress.started_to.map_or(0, ordinal),
             is_repeating: false,
+            repeated_to: progress.repeated_to.map_or(0, ordinal),
             ahead: progress.ahead.iter().copied().collect(),
             is_repositioned: false,
             failing_since: None,
@@ -195,7 +198,8 @@ impl Hold {
                 self.revision += u64::from(self.redriven.set(call, worker.zip(message)));
             }
             HoldEvent::Running { call, worker, message } => {
-                calls.set_job(call, worker.map(|worker| Job { worker, message, is_running: message.is_some() }));
+                let epoch = calls.find(call).and_then(|call| call.epoch);
+                calls.set_job(call, worker.map(|worker| Job { worker, message, is_running: message.is_some(), epoch }));
             }
             HoldEvent::Ahead { call, ids } => self.note_ahead(calls, call, ids),
             HoldEvent::InDoubt(call) => self.note_doubt(calls, call),
@@ -265,8 +269,11 @@ impl Hold {
         self.revision += u64::from(self.redriven.set(call, None));
         // The message stays unfinished, but its run is over. It must not wait for that worker, which may be about to exit.
         let has_ended = matches!(reply, Reply::Busy { .. } | Reply::Deferred(_) | Reply::Rejected | Reply::Failed(_));
-        if has_ended && let Some(job) = calls.job_of(call).filter(|job| job.is_running) {
-            self.revision += u64::from(self.awaited.remove(&job));
+        if has_ended && let Some(Job { message: Some(id), is_running: true, worker, .. }) = calls.job_of(call) {
+            let runs: Vec<Job> = self.awaited_with(id).filter(|job| job.is_running && job.worker == worker).copied().collect();
+            for run in runs {
+                self.revision += u64::from(self.awaited.remove(&run));
+            }
         }
     }
 
@@ -312,17 +319,21 @@ impl Hold {
         self.begin_grace(now);
         if let Some((_, state @ EpochState::New)) = &mut self.epoch {
             *state = EpochState::Needed;
+            // The periodic write may have stored the epoch already.
+            self.revision += u64::from(self.started_to > self.repeated_to);
+            self.repeated_to = self.repeated_to.max(self.started_to);
         }
         !self.is_active()
     }
 
     /// A call that begins with this message is about to be sent.
     #[inline]
-    pub(crate) fn on_send(&mut self, request: &mut Request, first: MessageId) {
+    pub(crate) fn on_send(&mut self, calls: &mut Calls, request: &mut Request, first: MessageId) {
         self.is_repeating |= !request.is_redelivery && ordinal(first) <= self.started_to;
         self.stamp(request, first);
         if let Some((epoch, slice)) = request.epoch.zip(request.slices.last()) {
             self.lineages.note_push(epoch, slice.last);
+            calls.set_epoch(request.call, Some(epoch));
         }
     }
 
@@ -345,14 +356,12 @@ impl Hold {
 
     /// Whether this job was running when the partition was taken over, and its worker has yet to report.
     pub fn lists(&self, id: MessageId) -> bool {
-        let job = Job { message: Some(id), is_running: true, worker: 0 };
-        self.awaited.range(job..=Job { worker: u64::MAX, ..job }).next().is_some()
+        self.awaited_with(id).any(|job| job.is_running)
     }
 
     /// Whether this worker had this message when the partition was taken over or its job was released, and is still awaited.
     pub fn lists_for(&self, worker: u64, id: MessageId) -> bool {
-        let jobs = [true, false].map(|is_running| Job { message: Some(id), is_running, worker });
-        jobs.iter().any(|job| self.awaited.contains(job))
+        self.awaited_with(id).any(|job| job.worker == worker)
     }
 
     /// The same for a redrive of this message, if no replay has come since.
@@ -365,16 +374,24 @@ impl Hold {
         self.redriven.has_message(id)
     }
 
-    /// Whether a job has missed the grace period, so that an earlier message of its key may have run again after it.
-    pub(super) fn is_too_late(&self) -> bool {
-        self.is_repeating && !self.is_waiting()
+    /// Whether a run that began in this epoch has missed a grace period, so that an earlier message of its key may have run again after it.
+    pub(super) fn is_too_late(&self, id: MessageId, epoch: Option<Epoch>) -> bool {
+        let is_listed = || self.awaited_with(id).any(|job| job.epoch == epoch);
+        let is_earlier = epoch.is_some() && epoch != self.present_epoch();
+        let has_missed_earlier_wait = is_earlier && ordinal(id) <= self.repeated_to && !is_listed();
+        has_missed_earlier_wait || (self.is_repeating && !self.is_waiting())
+    }
+
+    /// The epoch in which an adopted run of this message began. `named` is what its worker says, and is `None` if that is absent.
+    pub(super) fn epoch_of_run(&self, id: MessageId, named: Option<Epoch>) -> Option<Epoch> {
+        named.or_else(|| self.awaited_with(id).find_map(|job| job.epoch)).or(self.present_epoch())
     }
 
     /// Adds what a worker is told about a call that begins with this message.
     pub(super) fn stamp(&self, request: &mut Request, first: MessageId) {
         let has_failed = request.attempts > 0 || request.suspicion.failures > 0 || request.suspicion.losses > 0;
         request.may_have_run |= has_failed || request.is_redelivery || ordinal(first) <= self.started_to;
-        request.epoch = self.epoch.filter(|_| !request.is_redelivery).map(|(epoch, _)| epoch);
+        request.epoch = self.present_epoch().filter(|_| !request.is_redelivery);
     }
 
     /// The messages between these two are going to be delivered again, whatever their results were.
@@ -414,24 +431,14 @@ impl Hold {
     /// The runs of a result that are valid and reach beyond this checkpoint, whether or not their order lets a claim apply them.
     pub fn valid_runs(&self, result: &Finished, checkpoint: MessageId) -> IdRanges {
         let runs = result.runs.iter().map(|run| id_of(run.0.start)..=id_of(run.0.end - 1));
-        runs.filter(|ids| *ids.end() > checkpoint && self.accepts_result(result, *ids.end())).collect()
+        runs.filter(|ids| *ids.end() > checkpoint && self.accepts(result.proof, *ids.end())).collect()
     }
 
-    /// Whether a run of this message under this proof can count, whichever worker reports it.
-    pub fn accepts(&self, proof: Proof, id: MessageId) -> bool {
-        self.is_valid(proof, id, || self.lists(id))
-    }
-
-    /// Whether this result counts for this message.
+    /// Whether a result for this message is valid.
     ///
-    /// A listed job may have begun in an earlier epoch. Another worker's result of such an epoch is that of a former run, which may
-    /// precede the repeat of an earlier job of its key.
-    pub(super) fn accepts_result(&self, result: &Finished, id: MessageId) -> bool {
-        let job = result.worker_id.map(|worker| Job { message: Some(id), is_running: true, worker });
-        self.is_valid(result.proof, id, || job.is_some_and(|job| self.awaited.contains(&job)))
-    }
-
-    fn is_valid(&self, proof: Proof, id: MessageId, is_listed: impl FnOnce() -> bool) -> bool {
+    /// A result of an earlier epoch counts only for a listed job that began in that epoch. Any other is the result of a former run,
+    /// which may precede the repeat of an earlier job of its key.
+    pub fn accepts(&self, proof: Proof, id: MessageId) -> bool {
         #[cfg(test)]
         if super::planted::FAULT.get() == Some(super::planted::Fault::AcceptsStaleResults) {
             return true;
@@ -442,6 +449,7 @@ impl Hold {
             (Proof::Epoch(reported), Some((epoch, _))) => {
                 // A long job outlasts a backup or a `resume`, which start a new lineage and replay nothing.
                 let is_unreplayed = || self.lineages.covers(reported, id) && !self.ahead.contains(&id);
+                let is_listed = || self.awaited_with(id).any(|job| job.is_running && job.epoch == Some(reported));
                 reported == epoch || (is_listed() && (reported.has_lineage_of(epoch) || is_unreplayed()))
             }
             (Proof::Epoch(_), None) => false,
@@ -471,17 +479,18 @@ impl Hold {
     pub(crate) fn describe(&self, calls: &Calls, checkpoint: MessageId, progress: &mut Progress) {
         let without_calls = self.awaited.iter().chain(self.carried.jobs()).copied();
         let jobs: BTreeSet<Job> = calls.jobs().chain(without_calls).collect();
-        listing::write(&jobs, progress);
+        listing::write(&jobs, self.present_epoch(), progress);
         // A seek can pass a running job, whose success still has to remove its dead letter.
         let ended_to = jobs.iter().find_map(|job| job.message).map_or(checkpoint, |id| id.predecessor().min(checkpoint));
         // Such a job is adopted as a redrive, and may be of any lineage.
         let ended_to = if self.redriven.has_released() { MessageId::MIN } else { ended_to };
         self.redriven.describe(progress);
-        progress.lineages = self.lineages.to_store(ended_to, self.epoch.map(|(epoch, _)| epoch));
+        progress.lineages = self.lineages.to_store(ended_to, self.present_epoch());
         progress.has_workers = self.may_have_jobs();
         progress.ahead = self.ahead.iter().copied().collect();
         progress.former_calls = self.former;
         progress.started_to = (self.started_to > ordinal(checkpoint)).then(|| id_of(self.started_to));
+        progress.repeated_to = (self.repeated_to > ordinal(checkpoint)).then(|| id_of(self.repeated_to));
         progress.epoch = self.epoch.map(|(epoch, state)| match state {
             EpochState::Inherited(last) => StoredEpoch::new(epoch.to_bits(), Some(last)),
             _ => StoredEpoch::new(epoch.to_bits(), None),
@@ -535,6 +544,15 @@ impl Hold {
                 self.wait = Wait::Grace { began: now, until: now };
             }
         }
+    }
+
+    fn present_epoch(&self) -> Option<Epoch> {
+        self.epoch.map(|(epoch, _)| epoch)
+    }
+
+    fn awaited_with(&self, id: MessageId) -> impl Iterator<Item = &Job> {
+        let first = Job { message: Some(id), is_running: false, worker: 0, epoch: None };
+        self.awaited.range(first..).take_while(move |job| job.message == Some(id))
     }
 
     fn is_waiting(&self) -> bool {

@@ -77,8 +77,8 @@ impl RunningJob {
                 }
                 // A worker repeats a recent result to each new owner, and an earlier owner may have counted that failure.
                 let mut request = search.begin_call(scope, &self.ids, |used| !(1..=used).contains(&self.attempt))?;
-                let is_ordered = |id: &MessageId| scope.lanes.at(ordinal(*id)).is_some_and(|(_, lane)| !lane.kind.is_loose());
-                if scope.hold.is_too_late() && self.ids.iter().any(is_ordered) {
+                let is_ordered = |id: MessageId| scope.lanes.at(ordinal(id)).is_some_and(|(_, lane)| !lane.kind.is_loose());
+                if self.ids.iter().any(|id| scope.hold.is_too_late(*id, self.epoch) && is_ordered(*id)) {
                     scope.hold.note_ahead(scope.calls, request.call, &self.ids);
                     request.is_ahead = true;
                 }
@@ -111,6 +111,9 @@ impl RunningJob {
         };
         request.may_have_run = true;
         scope.hold.stamp(&mut request, last);
+        // Listing the epoch of a run that is ahead would make it count for the next owner.
+        request.adopted_epoch = scope.hold.epoch_of_run(last, self.epoch).filter(|_| !request.is_ahead);
+        scope.calls.set_epoch(request.call, request.adopted_epoch);
         Ok(Found::Job(Box::new(request)))
     }
 }

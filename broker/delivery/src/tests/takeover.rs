@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::owners::{Owners, reported_by, result};
+use super::owners::{Owners, result};
 use super::random::seeds;
 use super::*;
 use crate::takeover::planted::{FAULT, Fault};
@@ -161,27 +161,127 @@ fn the_result_of_a_listed_job_outlasts_a_backup_but_not_a_replay() {
         fixture.delivery.handle(event.clone(), fixture.now);
         fixture.disk.store_node(&mut fixture.delivery, fixture.now);
         fixture.crash();
-        apply(&mut fixture, [reported_by(7, result(epoch, id(1), CONSUMED, 0))]);
+        apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
         assert_eq!(fixture.checkpoint(), id(checkpoint), "{event:?}");
     }
 }
 
-#[test]
-fn a_result_of_an_earlier_epoch_counts_only_for_the_worker_that_has_the_job() {
-    for (reporter, checkpoint) in [(7, 1), (8, 0)] {
-        let (mut fixture, epoch) = after_crash();
-        let call = fixture.adopt(&[1]).unwrap();
-        fixture.hold(HoldEvent::Running { call, worker: Some(7), message: Some(id(1)) });
-        fixture.hold(HoldEvent::Reported(fixture.now));
-        fixture.now += 2 * JOB_GRACE;
-        assert!(matches!(fixture.delivery.poll(Demand::Recovery, fixture.now), Some(Action::Recover(Recovery::Collect(_)))));
-        fixture.hold(HoldEvent::Collected { is_leaving: false });
-        assert_ne!(fixture.epoch(), epoch);
-        fixture.disk.store_node(&mut fixture.delivery, fixture.now);
-        fixture.crash();
-        apply(&mut fixture, [reported_by(reporter, result(epoch, id(1), CONSUMED, 0))]);
-        assert_eq!(fixture.checkpoint(), id(checkpoint), "reported by {reporter}");
+/// Ends the grace period without results.
+fn collect(fixture: &mut Fixture) {
+    fixture.hold(HoldEvent::HasWorkers(true));
+    fixture.hold(HoldEvent::Reported(fixture.now));
+    fixture.now += 2 * JOB_GRACE;
+    assert!(matches!(fixture.delivery.poll(Demand::Recovery, fixture.now), Some(Action::Recover(Recovery::Collect(_)))));
+    fixture.hold(HoldEvent::Collected { is_leaving: false });
+}
+
+/// Ends the grace period, and stores the next epoch.
+fn end_hold(fixture: &mut Fixture) {
+    collect(fixture);
+    assert_eq!(fixture.next_call(), None);
+    fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+    fixture.hold(HoldEvent::Stored(fixture.epoch()));
+}
+
+fn name(fixture: &mut Fixture, number: i64, epoch: Epoch, has_ended: bool) -> Request {
+    let claim = TakeoverClaim::Running { ids: vec![id(number)].leak(), attempt: 1, epoch: Some(epoch), has_ended };
+    fixture.claim(claim).unwrap().unwrap()
+}
+
+fn list(fixture: &mut Fixture, call: CallId, number: i64) {
+    fixture.hold(HoldEvent::Running { call, worker: Some(7), message: Some(id(number)) });
+}
+
+fn store_and_crash(fixture: &mut Fixture) {
+    fixture.disk.flush(&mut fixture.delivery, fixture.now);
+    fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+    fixture.crash();
+}
+
+/// The second owner of two jobs with one key, and the first owner's epoch. A worker has run both jobs, and has missed the grace period.
+/// The first job has run again, and the second has its call if `is_pushed`.
+fn after_repeat(is_pushed: bool) -> (Fixture, Epoch) {
+    let mut fixture = Fixture::new(Ordering::Key, 2, 1);
+    fixture.hold(HoldEvent::HasWorkers(true));
+    fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+    let first = fixture.epoch();
+    fixture.crash();
+    end_hold(&mut fixture);
+    let (call, _) = fixture.next_call().unwrap();
+    fixture.complete(call, Reply::First(1));
+    assert_eq!(fixture.checkpoint(), id(1));
+    if is_pushed {
+        let (call, _) = fixture.next_call().unwrap();
+        list(&mut fixture, call, 2);
     }
+    (fixture, first)
+}
+
+#[test]
+fn the_result_of_a_listed_job_outlasts_several_owners() {
+    let (mut fixture, epoch) = after_crash();
+    for is_absent in [false, true, false] {
+        let call = if is_absent { fixture.adopt(&[1]).unwrap() } else { name(&mut fixture, 1, epoch, false).call };
+        list(&mut fixture, call, 1);
+        end_hold(&mut fixture);
+        store_and_crash(&mut fixture);
+    }
+    assert!(!fixture.delivery.hold().is_outdated(id(1), Some(epoch)));
+    apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
+    assert_eq!(fixture.checkpoint(), id(1));
+}
+
+#[test]
+fn the_result_of_a_former_run_does_not_finish_a_listed_repeat() {
+    let (mut fixture, first) = after_repeat(true);
+    let second = fixture.epoch();
+    store_and_crash(&mut fixture);
+    apply(&mut fixture, [result(first, id(2), CONSUMED, 0)]);
+    assert_eq!(fixture.checkpoint(), id(1));
+
+    let call = fixture.adopt(&[2]).unwrap();
+    list(&mut fixture, call, 2);
+    end_hold(&mut fixture);
+    store_and_crash(&mut fixture);
+    apply(&mut fixture, [result(first, id(2), CONSUMED, 0)]);
+    assert_eq!(fixture.checkpoint(), id(1));
+    apply(&mut fixture, [result(second, id(2), CONSUMED, 0)]);
+    assert_eq!(fixture.checkpoint(), id(2));
+}
+
+#[test]
+fn a_named_run_from_before_the_repeat_of_its_key_has_to_run_again() {
+    for (is_pushed, has_ended) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut fixture, first) = after_repeat(is_pushed);
+        store_and_crash(&mut fixture);
+        assert!(name(&mut fixture, 2, first, has_ended).is_ahead, "pushed: {is_pushed}, ended: {has_ended}");
+
+        let (mut fixture, _) = after_repeat(is_pushed);
+        let second = fixture.epoch();
+        store_and_crash(&mut fixture);
+        assert!(!name(&mut fixture, 2, second, has_ended).is_ahead, "pushed: {is_pushed}, ended: {has_ended}");
+    }
+}
+
+#[test]
+fn a_run_that_is_too_late_stays_so_for_the_next_owner() {
+    let (mut fixture, first) = after_repeat(false);
+    for _ in 0..2 {
+        store_and_crash(&mut fixture);
+        let request = name(&mut fixture, 2, first, false);
+        assert!(request.is_ahead);
+        list(&mut fixture, request.call, 2);
+    }
+}
+
+#[test]
+fn the_first_repeat_changes_the_checkpoint_even_if_its_epoch_is_stored() {
+    let (mut fixture, _) = after_crash();
+    collect(&mut fixture);
+    let revision = fixture.delivery.hold().revision();
+    assert_eq!(fixture.next_call(), None);
+    assert_eq!(fixture.delivery.progress().repeated_to, Some(id(9)));
+    assert!(fixture.delivery.hold().revision() > revision);
 }
 
 #[test]

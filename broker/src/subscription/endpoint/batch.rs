@@ -38,6 +38,8 @@ pub struct Batch {
     /// It is at its last attempt, but its worker was told otherwise because of its task's outage. A failure then does not count.
     pub is_spared: bool,
     pub epoch: Option<Epoch>,
+    /// For an adopted job: the epoch in which it began.
+    pub adopted_epoch: Option<Epoch>,
     pub may_have_run: bool,
     /// The policy of all its messages, if its worker has named its tasks.
     pub task: Option<TaskPolicy>,
@@ -75,6 +77,7 @@ impl Batch {
             is_in_doubt: false,
             is_spared: false,
             epoch,
+            adopted_epoch: None,
             may_have_run,
             task: None,
             exchange: Exchange::default(),
@@ -89,7 +92,7 @@ impl Batch {
 
     /// The batch of a job that is already running.
     pub fn adopted(request: &Request, ids: &[MessageId]) -> Self {
-        let Request { call, attempts, suspicion, is_redelivery, is_ahead, epoch, .. } = *request;
+        let Request { call, attempts, suspicion, is_redelivery, is_ahead, epoch, adopted_epoch, .. } = *request;
         let messages = ids.len().try_into().unwrap_or(u32::MAX);
         let first = ids.first().copied().unwrap_or(MessageId::MIN);
         Self {
@@ -106,6 +109,7 @@ impl Batch {
             is_in_doubt: false,
             is_spared: false,
             epoch,
+            adopted_epoch,
             may_have_run: true,
             task: None,
             exchange: Exchange::default(),

@@ -69,8 +69,9 @@ fn is_earlier_run(job: &NamedJob, flight: &Flight<'_>) -> bool {
     let batch = &*flight.batch;
     let is_counted = job.ids.first() == Some(&batch.first) && (1..=batch.attempts).contains(&job.attempt);
     if batch.is_adopted {
-        // Neither the epoch nor the time of its push is known.
-        return is_counted || flight.source.is_outdated(job);
+        // The time of its push is unknown.
+        let is_other_run = job.epoch.zip(batch.adopted_epoch).is_some_and(|(named, began)| named != began);
+        return is_counted || (is_other_run && job.epoch != batch.epoch) || flight.source.is_outdated(job);
     }
     let has_other_epoch = (job.epoch.is_some() || job.was_over) && job.epoch != batch.epoch;
     // If it was a success, a worker that says `was_over` also has it among its results.
@@ -87,7 +88,9 @@ fn has_uncounted_failures(batch: &Batch) -> bool {
 
 fn is_of_push(result: &Finished, batch: &Batch) -> bool {
     match (result.proof, batch.epoch) {
-        (Proof::Epoch(reported), Some(epoch)) => reported == epoch || (batch.is_adopted && reported.has_lineage_of(epoch)),
+        (Proof::Epoch(reported), Some(epoch)) => {
+            reported == epoch || (batch.adopted_epoch == Some(reported) && reported.has_lineage_of(epoch))
+        }
         _ => false,
     }
 }
