@@ -130,10 +130,17 @@ impl PendingChanges {
     /// The queue has to exist.
     #[must_use]
     pub fn begin(broker: &Broker) -> Self {
+        Self::begin_with(broker, || ())
+    }
+
+    /// Calls `after_first_job` when one job has ended, and before any change.
+    #[must_use]
+    pub fn begin_with(broker: &Broker, after_first_job: impl FnOnce()) -> Self {
         let hook = Hook::subscribe(broker);
         let dead = enqueue(broker, "mail", "dead");
         wait_for_letters(broker, 1);
         broker.wait_for_no_lag("q", "tasks");
+        after_first_job();
         run(broker, "pause q tasks").text();
         hook.repair();
         let jobs =
