@@ -15,10 +15,12 @@ use hqueue_tests::{Answer, Broker, Cluster, Consumer, Metrics, PATIENCE, Setup, 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tokio::runtime::Runtime;
 
-/// Scrapes until all these metrics are above 0.
+/// Scrapes until all these metrics are above 0, and then once more. A scrape is not atomic, so its other metrics may precede the rise.
 fn scrape_with(broker: &Broker, names: &[&str]) -> Metrics {
     let has_all = |metrics: &Metrics| names.iter().all(|name| metrics.sum(&format!("hqueue_{name}"), &[]) > 0.0);
-    wait_for(&format!("{names:?} rise"), PATIENCE, || Some(broker.metrics()).filter(has_all))
+    let scrape = || wait_for(&format!("{names:?} rise"), PATIENCE, || Some(broker.metrics()).filter(has_all));
+    scrape();
+    scrape()
 }
 
 #[test]
