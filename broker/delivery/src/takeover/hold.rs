@@ -132,6 +132,9 @@ pub struct Hold {
     is_repeating: bool,
     /// This owner or a former one may have sent the messages up to this one again. It is stored before the first push of an epoch.
     repeated_to: Ordinal,
+    /// What `repeated_to` and the epoch were when this owner took over.
+    former_repeated_to: Ordinal,
+    former_epoch: Option<Epoch>,
     /// Messages that have run ahead of an unfinished one. Other brokers still have the names and results of those runs.
     ahead: BTreeSet<MessageId>,
     /// A seek or a new order has released a job, so one that cannot be adopted is no sign of lost results.
@@ -159,6 +162,8 @@ impl Hold {
             started_to: progress.started_to.map_or(0, ordinal),
             is_repeating: false,
             repeated_to: progress.repeated_to.map_or(0, ordinal),
+            former_repeated_to: progress.repeated_to.map_or(0, ordinal),
+            former_epoch: progress.epoch.map(|epoch| Epoch::from_bits(epoch.token)),
             ahead: progress.ahead.iter().copied().collect(),
             is_repositioned: false,
             failing_since: None,
@@ -375,10 +380,16 @@ impl Hold {
     }
 
     /// Whether a run that began in this epoch has missed a grace period, so that an earlier message of its key may have run again after it.
-    pub(super) fn is_too_late(&self, id: MessageId, epoch: Option<Epoch>) -> bool {
+    pub(super) fn is_too_late(&self, id: MessageId, epoch: Option<Epoch>, has_ended: bool) -> bool {
+        let may_precede_repeat = if has_ended {
+            ordinal(id) <= self.repeated_to
+        } else {
+            // A late worker may be running the next job of a key that this owner has kept for it.
+            ordinal(id) <= self.former_repeated_to && epoch != self.former_epoch
+        };
         let is_listed = || self.awaited_with(id).any(|job| job.epoch == epoch);
         let is_earlier = epoch.is_some() && epoch != self.present_epoch();
-        let has_missed_earlier_wait = is_earlier && ordinal(id) <= self.repeated_to && !is_listed();
+        let has_missed_earlier_wait = is_earlier && may_precede_repeat && !is_listed();
         has_missed_earlier_wait || (self.is_repeating && !self.is_waiting())
     }
 

@@ -78,7 +78,7 @@ impl RunningJob {
                 // A worker repeats a recent result to each new owner, and an earlier owner may have counted that failure.
                 let mut request = search.begin_call(scope, &self.ids, |used| !(1..=used).contains(&self.attempt))?;
                 let is_ordered = |id: MessageId| scope.lanes.at(ordinal(id)).is_some_and(|(_, lane)| !lane.kind.is_loose());
-                if self.ids.iter().any(|id| scope.hold.is_too_late(*id, self.epoch) && is_ordered(*id)) {
+                if self.ids.iter().any(|id| scope.hold.is_too_late(*id, self.epoch, self.has_ended) && is_ordered(*id)) {
                     scope.hold.note_ahead(scope.calls, request.call, &self.ids);
                     request.is_ahead = true;
                 }

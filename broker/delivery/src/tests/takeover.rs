@@ -264,6 +264,18 @@ fn a_named_run_from_before_the_repeat_of_its_key_has_to_run_again() {
 }
 
 #[test]
+fn a_late_worker_keeps_the_job_that_follows_its_listed_one() {
+    let (mut fixture, epoch) = after_crash();
+    let stand_in = fixture.adopt(&[1]).unwrap();
+    list(&mut fixture, stand_in, 1);
+    end_hold(&mut fixture);
+    fixture.hold(HoldEvent::Released(stand_in));
+    fixture.complete(stand_in, Reply::Inconclusive);
+    apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
+    assert!(!name(&mut fixture, 4, epoch, false).is_ahead);
+}
+
+#[test]
 fn a_run_that_is_too_late_stays_so_for_the_next_owner() {
     let (mut fixture, first) = after_repeat(false);
     for _ in 0..2 {
