@@ -51,6 +51,8 @@ pub async fn adopt(
         }
         Err(_) => return drop(link.take_named(named.id)),
     };
+    // The hold may end before the task below runs, and the next checkpoint has to list the job.
+    Arc::clone(&source).note_job(&batch, link.worker().map(|worker| worker.id));
     let handle = link.take_named(named.id);
     let mut active = endpoint.scheduler().begin_adopted(batch.messages);
     let dispatcher = Arc::clone(dispatcher);
