@@ -28,7 +28,9 @@ fn in_hbase(namespace: &str) -> Vec<String> {
 
 fn run(broker: &Broker) -> Done {
     let host = format!("test.host={}", NODES[1]);
-    let words = ["-D", "test.folder={}", "-D", &host, &broker.address(), "q", "{}/out"];
+    // YARN would start a second attempt of a slow map, and count both.
+    let no_speculation = "mapreduce.map.speculative=false";
+    let words = ["-D", "test.folder={}", "-D", &host, "-D", no_speculation, &broker.address(), "q", "{}/out"];
     Program::start("cluster", "OnYarn", &words).end().succeeded()
 }
 
