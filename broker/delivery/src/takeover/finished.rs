@@ -43,6 +43,8 @@ pub struct Finished {
     pub error: Box<str>,
     /// The address of the worker that has reported it.
     pub worker: Option<Arc<str>>,
+    /// The hash of that worker's id, under which the checkpoint lists its jobs.
+    pub worker_id: Option<u64>,
     /// The worker has confirmed that the consumed jobs have succeeded. This matters only to the history.
     pub has_succeeded: bool,
     /// In ascending order, and without overlaps.
@@ -93,7 +95,7 @@ impl Finished {
             }
             is_joined
         });
-        Self { proof, end, attempt, error: error.into(), worker: None, has_succeeded: false, runs: runs.into() }
+        Self { proof, end, attempt, error: error.into(), worker: None, worker_id: None, has_succeeded: false, runs: runs.into() }
     }
 
     pub const fn is_consumed(&self) -> bool {

@@ -442,14 +442,22 @@ impl Hold {
     /// The runs of a result that are valid and reach beyond this checkpoint, whether or not their order lets a claim apply them.
     pub fn valid_runs(&self, result: &Finished, checkpoint: MessageId) -> IdRanges {
         let runs = result.runs.iter().map(|run| id_of(run.0.start)..=id_of(run.0.end - 1));
-        runs.filter(|ids| *ids.end() > checkpoint && self.accepts(result.proof, *ids.end())).collect()
+        runs.filter(|ids| *ids.end() > checkpoint && self.accepts_result(result, *ids.end())).collect()
     }
 
-    /// Whether a result for this message is valid.
-    ///
-    /// A result of an earlier epoch counts only for a listed job that began in that epoch. Any other is the result of a former run,
-    /// which may precede the repeat of an earlier job of its key.
+    /// Whether a run of this message under this proof can count, whichever worker reports it.
     pub fn accepts(&self, proof: Proof, id: MessageId) -> bool {
+        self.accepts_from(proof, id, |_| true)
+    }
+
+    /// Whether this result counts for this message.
+    pub(super) fn accepts_result(&self, result: &Finished, id: MessageId) -> bool {
+        self.accepts_from(result.proof, id, |worker| result.worker_id == Some(worker))
+    }
+
+    /// A result of an earlier epoch counts only for a listed job that its reporter began in that epoch. Any other is the result of a
+    /// former run, which may precede the repeat of an earlier job of its key.
+    fn accepts_from(&self, proof: Proof, id: MessageId, is_reporter: impl Fn(u64) -> bool) -> bool {
         #[cfg(test)]
         if super::planted::FAULT.get() == Some(super::planted::Fault::AcceptsStaleResults) {
             return true;
@@ -460,7 +468,8 @@ impl Hold {
             (Proof::Epoch(reported), Some((epoch, _))) => {
                 // A long job outlasts a backup or a `resume`, which start a new lineage and replay nothing.
                 let is_unreplayed = || self.lineages.covers(reported, id) && !self.ahead.contains(&id);
-                let is_listed = || self.awaited_with(id).any(|job| job.is_running && job.epoch == Some(reported));
+                let is_own_run = |job: &Job| job.is_running && job.epoch == Some(reported) && is_reporter(job.worker);
+                let is_listed = || self.awaited_with(id).any(is_own_run);
                 reported == epoch || (is_listed() && (reported.has_lineage_of(epoch) || is_unreplayed()))
             }
             (Proof::Epoch(_), None) => false,

@@ -3,7 +3,8 @@
 //! `jobs` has the jobs that are known to be running. A worker with a push of several messages has an empty list there, and so do all
 //! workers if there are too many jobs. Its messages are then in the more compact `held`. Without that, the whole partition waits for it.
 //!
-//! The messages were pushed in the checkpoint's epoch, unless `job_epochs` has them under another.
+//! The messages were pushed in the checkpoint's epoch, unless `job_epochs` has them under another. A job that has run ahead
+//! of its key is listed without its own epoch, so that its result cannot count.
 
 use std::collections::{BTreeMap, BTreeSet};
 

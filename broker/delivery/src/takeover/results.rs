@@ -115,7 +115,7 @@ impl Results {
             return Err(Found::NeedsPause);
         }
         let id = id_of(first);
-        if !scope.hold.accepts(result.proof, id) || (result.is_consumed() && self.running.contains(&id)) {
+        if !scope.hold.accepts_result(result, id) || (result.is_consumed() && self.running.contains(&id)) {
             return Err(Found::Refused(Unadopted::Never));
         }
         let found = self.begin(scope, search, id, result);

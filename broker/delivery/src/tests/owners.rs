@@ -56,6 +56,11 @@ pub(super) fn result(epoch: Epoch, id: MessageId, end: End, attempt: u32) -> Arc
     Arc::new(Finished::new(Proof::Epoch(epoch), runs, end, attempt, "why"))
 }
 
+pub(super) fn reported_by(worker: u64, mut result: Arc<Finished>) -> Arc<Finished> {
+    Arc::make_mut(&mut result).worker_id = Some(worker);
+    result
+}
+
 impl Fixture {
     pub(super) fn hold(&mut self, event: HoldEvent<'static>) {
         self.delivery.handle(Event::Hold(event), self.now);
@@ -200,7 +205,8 @@ impl Owners {
         let id = push.ids.pop_front().unwrap();
         let reply = if is_rejected(id) { Reply::Rejected } else { Reply::All };
         if worker < self.first_released {
-            self.workers[worker].results.push(result(push.epoch, id, End::Reply(reply), is_rejected(id).into()));
+            let result = result(push.epoch, id, End::Reply(reply), is_rejected(id).into());
+            self.workers[worker].results.push(reported_by(worker as u64, result));
         }
         match push.call {
             Some(call) if push.is_ahead => self.fixture.complete(call, Reply::Inconclusive),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::owners::{Owners, result};
+use super::owners::{Owners, reported_by, result};
 use super::random::seeds;
 use super::*;
 use crate::takeover::planted::{FAULT, Fault};
@@ -161,7 +161,7 @@ fn the_result_of_a_listed_job_outlasts_a_backup_but_not_a_replay() {
         fixture.delivery.handle(event.clone(), fixture.now);
         fixture.disk.store_node(&mut fixture.delivery, fixture.now);
         fixture.crash();
-        apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
+        apply(&mut fixture, [reported_by(7, result(epoch, id(1), CONSUMED, 0))]);
         assert_eq!(fixture.checkpoint(), id(checkpoint), "{event:?}");
     }
 }
@@ -227,8 +227,22 @@ fn the_result_of_a_listed_job_outlasts_several_owners() {
         store_and_crash(&mut fixture);
     }
     assert!(!fixture.delivery.hold().is_outdated(id(1), Some(epoch)));
-    apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
+    apply(&mut fixture, [reported_by(7, result(epoch, id(1), CONSUMED, 0))]);
     assert_eq!(fixture.checkpoint(), id(1));
+}
+
+#[test]
+fn a_result_of_an_earlier_epoch_counts_only_for_the_worker_that_has_the_job() {
+    for (reporter, checkpoint) in [(7, 1), (8, 0)] {
+        let (mut fixture, epoch) = after_crash();
+        let call = name(&mut fixture, 1, epoch, false).call;
+        list(&mut fixture, call, 1);
+        end_hold(&mut fixture);
+        assert_ne!(fixture.epoch(), epoch);
+        store_and_crash(&mut fixture);
+        apply(&mut fixture, [reported_by(reporter, result(epoch, id(1), CONSUMED, 0))]);
+        assert_eq!(fixture.checkpoint(), id(checkpoint), "reported by {reporter}");
+    }
 }
 
 #[test]
@@ -236,16 +250,16 @@ fn the_result_of_a_former_run_does_not_finish_a_listed_repeat() {
     let (mut fixture, first) = after_repeat(true);
     let second = fixture.epoch();
     store_and_crash(&mut fixture);
-    apply(&mut fixture, [result(first, id(2), CONSUMED, 0)]);
+    apply(&mut fixture, [reported_by(7, result(first, id(2), CONSUMED, 0))]);
     assert_eq!(fixture.checkpoint(), id(1));
 
     let call = fixture.adopt(&[2]).unwrap();
     list(&mut fixture, call, 2);
     end_hold(&mut fixture);
     store_and_crash(&mut fixture);
-    apply(&mut fixture, [result(first, id(2), CONSUMED, 0)]);
+    apply(&mut fixture, [reported_by(7, result(first, id(2), CONSUMED, 0))]);
     assert_eq!(fixture.checkpoint(), id(1));
-    apply(&mut fixture, [result(second, id(2), CONSUMED, 0)]);
+    apply(&mut fixture, [reported_by(7, result(second, id(2), CONSUMED, 0))]);
     assert_eq!(fixture.checkpoint(), id(2));
 }
 
@@ -271,7 +285,7 @@ fn a_late_worker_keeps_the_job_that_follows_its_listed_one() {
     end_hold(&mut fixture);
     fixture.hold(HoldEvent::Released(stand_in));
     fixture.complete(stand_in, Reply::Inconclusive);
-    apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
+    apply(&mut fixture, [reported_by(7, result(epoch, id(1), CONSUMED, 0))]);
     assert!(!name(&mut fixture, 4, epoch, false).is_ahead);
 }
 

@@ -35,6 +35,7 @@ impl Reported {
         let tasks = worker.and_then(|worker| worker.tasks.as_ref());
         let Some((partition, mut finished)) = jobs.partition_i_d.zip(parse(jobs, tasks)) else { return };
         finished.worker = worker.and_then(|worker| worker.address.clone());
+        finished.worker_id = worker.map(|worker| worker.id);
         finished.has_succeeded = jobs.succeeded == Some(true);
         let messages = self.messages + finished.messages();
         let bytes = self.bytes + finished.bytes() + ENTRY_BYTES;
