@@ -202,6 +202,11 @@ impl Change<'_> {
         if is_retried || is_offered {
             check(self.denials.retried.as_ref())?;
         }
+        let slice = self.fetch(id).await?;
+        let message = slice.as_ref().and_then(|slice| slice.messages().flatten().next());
+        if let Some(message) = message.as_ref().filter(|_| is_retried) {
+            commands.prevent_letter(message).await.map_err(refusal)?;
+        }
         if (is_retried || is_left_over) && self.change_letter(id).await? == 0 {
             return Ok(Step::StartOver);
         }
@@ -211,8 +216,7 @@ impl Change<'_> {
             return Ok(Step::Done(false, outcome));
         }
         // After a replay, a job with a letter is in its lane too.
-        let Some(slice) = self.fetch(id).await? else { return Ok(Step::Changed) };
-        let Some(message) = slice.messages().flatten().next() else { return Ok(Step::Changed) };
+        let Some(message) = message else { return Ok(Step::Changed) };
         Ok(match commands.cancel_job(&message).await.map_err(refusal)? {
             Cancelled::Certainly if !may_have_letter(&outcome) => Step::Done(true, outcome.into_cancelled()),
             _ => Step::Changed,

@@ -253,6 +253,24 @@ fn a_job_whose_death_a_crash_has_undone_loses_its_letter_when_its_task_is_cancel
 }
 
 #[test]
+fn a_failure_that_is_reported_after_a_crash_does_not_undo_the_cancellation_of_a_retry() {
+    simulate(seeds(4), async || {
+        let (scene, brokers) = start().await;
+        let job = scene.put(Plan { failures: usize::MAX, ..Plan::of(MAIL) }).await;
+        while scene.status(job).await != "dead" {}
+        let _brokers = join_all(brokers.into_iter().map(|broker| broker.crash(&scene.cluster, millis(0..500)))).await;
+        // The worker's report is applied only after the grace period, so both commands come before it.
+        while !scene.status(job).await.starts_with("queued") || letters(&scene).await > 0 {
+            retry_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+        }
+        assert_eq!(cancel(&scene, job).await, Some(true));
+        sleep(MINUTE).await;
+        assert_eq!(scene.status(job).await, CANCELLED);
+        assert_eq!((runs(&scene, job), letters(&scene).await, lag(&scene).await), (1, 0, 0));
+    });
+}
+
+#[test]
 fn jobs_are_cancelled_while_the_dead_letter_queue_is_offline() {
     simulate(seeds(1), async || {
         let (scene, mut brokers) = start().await;

@@ -52,14 +52,7 @@ impl Commands<'_> {
     pub async fn cancel_job(&self, message: &StoredMessage<'_>) -> Result<Cancelled, Uncancelled> {
         let worker = self.0;
         let deadline = Instant::now() + PATIENCE;
-        let added = match worker.update(|state| is_unread(state, message.id).then(|| add(state, message))) {
-            Some(added) => added?,
-            None => {
-                let mut keeper = Keeper::new(worker).await;
-                keeper.load(Rows::Of { ids: &[message.id], message: Some(message) }).await.ok_or(Uncancelled::NotYet)?;
-                worker.update(|state| add(state, message))?
-            }
-        };
+        let added = self.add_cancelled_id(message).await?;
         #[cfg(test)]
         if CANCELS_WITHOUT_STORING.get() && added == Cancelled::Certainly {
             return Ok(added);
@@ -86,6 +79,25 @@ impl Commands<'_> {
         });
         self.await_end_of_call(message.id, deadline).await?;
         Ok(added)
+    }
+
+    /// Keeps a job from getting a new dead letter, before its pending one is removed.
+    ///
+    /// A crash can put a dead job back into its lane, where its worker's report of the last failure would make it dead again.
+    pub async fn prevent_letter(&self, message: &StoredMessage<'_>) -> Result<(), Uncancelled> {
+        self.add_cancelled_id(message).await?;
+        // A letter that is being written is dropped as a duplicate only while the pending one exists.
+        if self.await_letters(&[message.id]).await { Ok(()) } else { Err(Uncancelled::NotYet) }
+    }
+
+    async fn add_cancelled_id(&self, message: &StoredMessage<'_>) -> Result<Cancelled, Uncancelled> {
+        let worker = self.0;
+        if let Some(added) = worker.update(|state| is_unread(state, message.id).then(|| add(state, message))) {
+            return added;
+        }
+        let mut keeper = Keeper::new(worker).await;
+        keeper.load(Rows::Of { ids: &[message.id], message: Some(message) }).await.ok_or(Uncancelled::NotYet)?;
+        worker.update(|state| add(state, message))
     }
 
     /// Cancels the handler of a retry whose letter has been removed as cancelled. See [`withdraw_retries`](Self::withdraw_retries).

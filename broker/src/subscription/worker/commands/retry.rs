@@ -87,8 +87,13 @@ impl Commands<'_> {
 
     /// Like [`confirm`](Self::confirm), once these jobs, whose letters are stored, have left their lanes.
     pub async fn confirm_dead(&self, ids: &[MessageId]) -> bool {
+        self.await_letters(ids).await && self.confirm().await
+    }
+
+    /// Waits briefly until no letter is being written for these jobs, and returns whether that has happened.
+    pub(super) async fn await_letters(&self, ids: &[MessageId]) -> bool {
         let have_left = self.0.until(|state| !ids.iter().any(|id| awaits_letter(state, *id)));
-        timeout(LETTER_PATIENCE, have_left).await.is_ok() && self.confirm().await
+        timeout(LETTER_PATIENCE, have_left).await.is_ok()
     }
 
     /// Stores the partition's progress and waits, and returns whether a restart would know of them.
