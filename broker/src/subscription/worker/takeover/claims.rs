@@ -44,7 +44,19 @@ pub(super) async fn claim_job<T>(
     let _one_at_a_time = worker.context.adopting.lock().await;
     refuse_stale_name(&worker.lock(), job)?;
     let claim = TakeoverClaim::Running { ids: &job.ids, attempt: job.attempt, epoch: job.epoch, has_ended: job.has_ended() };
-    Claimant::open(worker, claim).run(start).await?.ok_or(Unadopted::Never)
+    let check = |state: &WorkerState| refuse_cancelled(state, job);
+    Claimant::open(worker, claim).run(check, start).await?.ok_or(Unadopted::Never)
+}
+
+/// Refuses a cancelled job that is named after the wait for reports, because `cancel` may have answered that it is skipped.
+fn refuse_cancelled(state: &WorkerState, job: &NamedJob) -> Result<(), Unadopted> {
+    let is_settled = |id: MessageId| {
+        state.delivery.details().is_cancelled(id, None)
+            && state.takeover.doubt_about(id, state.delivery.hold()).is_none()
+            // `cancel` waits for a call on a broken stream, which takes its job over.
+            && !state.calls().values().any(|call| call.carries(id))
+    };
+    if job.ids.iter().copied().any(is_settled) { Err(Unadopted::Never) } else { Ok(()) }
 }
 
 /// Refuses a run that has ended and has no epoch, if it may be older than a replay. A worker still names a redrive long after its
@@ -73,7 +85,7 @@ pub(super) async fn claim_results(
     }
     let _one_at_a_time = worker.context.adopting.lock().await;
     let mut claimant = Claimant::open(worker, TakeoverClaim::Finished { results, running });
-    let refusal = claimant.run(|_, _| ()).await.err();
+    let refusal = claimant.run(|_| Ok(()), |_, _| ()).await.err();
     (claimant.consumed, refusal)
 }
 
@@ -89,12 +101,18 @@ impl<'a> Claimant<'a> {
         Self { worker, scanner: None, fetched: None, consumed: 0 }
     }
 
-    async fn run<T>(&mut self, start: impl FnOnce(&mut WorkerState, Request) -> T) -> Result<Option<T>, Unadopted> {
+    /// `check` precedes each step under the same lock, since the state can change during a read.
+    async fn run<T>(
+        &mut self,
+        check: impl Fn(&WorkerState) -> Result<(), Unadopted>,
+        start: impl FnOnce(&mut WorkerState, Request) -> T,
+    ) -> Result<Option<T>, Unadopted> {
         let worker = self.worker;
         let mut keeper = Keeper::new(worker).await;
         loop {
             let (action, epoch) = {
                 let state: &mut WorkerState = &mut worker.lock();
+                check(state)?;
                 match state.poll(Demand::Claim { can_read: state.reading.has_unread() }) {
                     None => return Ok(None),
                     Some(Action::Send(request)) => return Ok(Some(start(state, request))),
