@@ -44,6 +44,7 @@ impl Place<'_> {
             Uncancelled::TooMany => {
                 Refusal::busy(format!("{place} is still working on earlier cancellations: repeat the command"))
             }
+            Uncancelled::AwaitsLetter => Refusal::busy(format!("{place} is storing the job's dead letter: repeat the command")),
             Uncancelled::NotStored => Refusal::busy(format!(
                 "the cancellation applies to {place}, but could not be stored, so a restart would undo it: repeat the command"
             )),

@@ -44,6 +44,7 @@ pub enum Uncancelled {
     IsPulled,
     NotYet,
     TooMany,
+    AwaitsLetter,
     NotStored,
     MayBeRunning,
 }
@@ -87,7 +88,7 @@ impl Commands<'_> {
     pub async fn prevent_letter(&self, message: &StoredMessage<'_>) -> Result<(), Uncancelled> {
         self.add_cancelled_id(message).await?;
         // A letter that is being written is dropped as a duplicate only while the pending one exists.
-        if self.await_letters(&[message.id]).await { Ok(()) } else { Err(Uncancelled::NotYet) }
+        if self.await_letters(&[message.id]).await { Ok(()) } else { Err(Uncancelled::AwaitsLetter) }
     }
 
     async fn add_cancelled_id(&self, message: &StoredMessage<'_>) -> Result<Cancelled, Uncancelled> {
