@@ -2,7 +2,7 @@
 # Builds the SDK outside the source tree. To be sourced.
 sdk=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 build=${CARGO_TARGET_DIR:-$sdk/../../target}/sdk-java
-dependency_plugin=org.apache.maven.plugins:maven-dependency-plugin:3.6.1
+dependency_plugin=org.apache.maven.plugins:maven-dependency-plugin:3.11.0
 # shellcheck source=scripts/lib/install.sh
 . "$sdk/../../scripts/lib/install.sh"
 

@@ -6,6 +6,7 @@
   <properties>
     <maven.compiler.release>8</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <!-- The oldest Hadoop that the jar is for. tests/batch runs it on a current one. -->
     <hadoop.version>3.3.5</hadoop.version>
     <!-- Where everything is made. -->
     <out>${project.basedir}/target</out>
@@ -29,7 +30,7 @@
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
-        <version>3.1.0</version>
+        <version>3.8.1</version>
         <executions>
           <execution>
             <id>generate</id>
@@ -53,7 +54,7 @@
         <!-- The SDK is compiled in, so that it does not have to be installed first. -->
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>build-helper-maven-plugin</artifactId>
-        <version>3.5.0</version>
+        <version>3.9.1</version>
         <executions>
           <execution>
             <goals><goal>add-source</goal></goals>
@@ -64,7 +65,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.11.0</version>
+        <version>3.16.0</version>
         <configuration>
           <compilerArgument>-Xlint:-options</compilerArgument>
           <excludes><exclude>**/testing/**</exclude></excludes>
@@ -74,7 +75,7 @@
         <!-- Hive, HBase and Spark have a Thrift library of other versions on the class path: ours goes along under another name. -->
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-shade-plugin</artifactId>
-        <version>3.5.1</version>
+        <version>3.6.2</version>
         <executions>
           <execution>
             <phase>package</phase>
@@ -100,7 +101,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.3.0</version>
+        <version>3.5.1</version>
         <configuration>
           <forceCreation>true</forceCreation>
           <archive><manifest><mainClass>com.etao.hadoop.hbase.queue.mapreduce.examples.Main</mainClass></manifest></archive>

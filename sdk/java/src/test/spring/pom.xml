@@ -5,7 +5,7 @@
   <artifactId>spring-test</artifactId>
   <version>1</version>
   <dependencies>
-    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-web</artifactId><version>3.3.5</version></dependency>
+    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-webmvc</artifactId><version>4.2.1</version></dependency>
   </dependencies>
   <build>
     <directory>${out}</directory>

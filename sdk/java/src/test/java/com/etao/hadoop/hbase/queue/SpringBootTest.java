@@ -32,7 +32,7 @@ import org.junit.jupiter.api.io.TempDir;
 @EnabledIfSystemProperty(named = "spring.jars", matches = ".+", disabledReason = "sdk/java/test downloads Spring Boot")
 class SpringBootTest {
   private static final String IMPORTS = "import com.etao.hadoop.hbase.queue.*; import java.time.*; import org.springframework.context.annotation.*;\n"
-      + "import com.etao.hadoop.hbase.queue.tasks.*; import com.fasterxml.jackson.databind.ObjectMapper;\n"
+      + "import com.etao.hadoop.hbase.queue.tasks.*; import tools.jackson.databind.ObjectMapper;\n"
       + "import org.springframework.boot.context.event.*; import org.springframework.context.*; import org.springframework.context.event.*;\n"
       + "import org.springframework.stereotype.*;\n";
 
