@@ -55,6 +55,7 @@ impl EphemeralQuota {
     }
 
     /// Reserves room for all of the paths or none. Keep the reservation while the nodes may exist.
+    #[allow(deprecated, reason = "`try_update` needs Rust 1.95")]
     pub fn reserve(&self, paths: impl IntoIterator<Item = String>, purpose: Purpose) -> Result<Reservation, QuotaExceeded> {
         let Some(used) = &self.used else { return Ok(Reservation::default()) };
         let bytes = paths.into_iter().map(|path| path.len() + self.overhead).sum();

@@ -28,4 +28,5 @@ use_rust() {
 }
 
 # use_packaging_rust TARGET: the newest release for which conda-forge has the standard libraries of all three packaged platforms.
+# It is older than `hqueue-cli` asks for, so that crate cannot use newer features of Rust until this is raised.
 use_packaging_rust() { use_rust 1.94.0 "$1"; }

@@ -36,7 +36,9 @@ def main() -> int:
     crates[SDK] = package["id"]
 
     # Released code cannot be changed, so its warnings are of no use.
-    command = ["rustc", f"--edition={package['edition']}", "--cap-lints=allow", f"-Ldependency={metadata['target_directory']}/debug/deps"]
+    command = ["rustc", f"--edition={package['edition']}", "--cap-lints=allow"]
+    # Cargo puts each library into a directory of its own.
+    command += [f"-Ldependency={build.parent}" for builds in libraries.values() for build in builds]
     for name, package_id in crates.items():
         builds = libraries[package_id]
         if len(builds) != 1:

@@ -15,9 +15,9 @@ pub fn hqueue() -> &'static Path {
 }
 
 fn build() -> PathBuf {
-    // <target>/<profile>/deps/e2e-0123456789abcdef
+    // The test program lies somewhere below <target>/<profile>, which is where Cargo keeps its lock.
     let test = std::env::current_exe().expect("the path of the test program");
-    let folder = test.parent().and_then(Path::parent).expect("a test program lies in <target>/<profile>/deps");
+    let folder = test.ancestors().find(|folder| folder.join(".cargo-lock").exists()).expect("Cargo has built the test program");
     let target = folder.parent().expect("a profile's folder lies in the target folder");
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);

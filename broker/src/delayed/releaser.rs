@@ -280,6 +280,7 @@ impl Releaser {
         let limit = max_bytes.load(Relaxed);
         let counted = &mut self.counted_bytes;
         let admit = |bytes| {
+            #[allow(deprecated, reason = "`try_update` needs Rust 1.95")]
             let reserved = pending_bytes.fetch_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|sum| *sum <= limit));
             reserved.map(|_| *counted += bytes).is_ok()
         };

@@ -149,6 +149,7 @@ def run_doctests(command: list[str]) -> int:
 
 if __name__ == "__main__":
     try:
-        sys.exit((run_tests if Path(sys.argv[1]).parent.name == "deps" else run_doctests)(sys.argv[1:]))
+        # Rustdoc gives every program this name.
+        sys.exit((run_doctests if Path(sys.argv[1]).name == "rust_out" else run_tests)(sys.argv[1:]))
     except KeyboardInterrupt:
         sys.exit(130)

@@ -53,7 +53,7 @@ const fn cause(code: i32) -> &'static str {
     }
 }
 
-/// The encoder does not escape label values, and these come from outside.
+/// Released versions show these characters as underscores, and queries may select by that.
 fn label(text: &str) -> String {
     text.replace(['"', '\\'], "_")
 }

@@ -50,7 +50,7 @@ pub(super) fn level(registry: &mut Registry, name: &str, help: &str, value: u64)
     registry.register(name, help, gauge);
 }
 
-/// Makes any bytes a valid label value, which the encoder does not do.
+/// Turns any bytes into text for a label value. The encoder escapes quotes and backslashes.
 pub(super) fn label(text: &[u8]) -> String {
-    hqueue_protocol::text::escaped(text).replace('\\', "\\\\").replace('"', "\\\"")
+    hqueue_protocol::text::escaped(text).into_owned()
 }

@@ -19,11 +19,11 @@ impl Collector for SyncTime {
         let mut buckets: Vec<(f64, u64)> = counters
             .sync_histogram
             .iter()
-            .map(|(micros, count)| (if *micros == u64::MAX { f64::MAX } else { seconds(*micros) }, *count))
+            .map(|(micros, count)| (if *micros == u64::MAX { f64::INFINITY } else { seconds(*micros) }, *count))
             .collect();
         // OpenMetrics requires a `+Inf` bucket that equals the count, also for a store without buckets or during a sync.
         if buckets.is_empty() {
-            buckets.push((f64::MAX, counters.syncs));
+            buckets.push((f64::INFINITY, counters.syncs));
         }
         let count = buckets.iter().map(|(_, count)| count).sum();
         let mut metric = encoder.encode_descriptor("sync_seconds", "Duration of sync calls", None, MetricType::Histogram)?;

@@ -132,7 +132,7 @@ impl AttemptCursor {
 impl fmt::Display for AttemptCursor {
     /// The prefix keeps a command line from taking the text for a flag.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bytes = postcard::to_extend(self, Vec::new()).map_err(|_| fmt::Error)?;
+        let bytes = postcard::to_vec(self).map_err(|_| fmt::Error)?;
         write!(f, "c{}", URL_SAFE_NO_PAD.encode(bytes))
     }
 }

@@ -246,6 +246,7 @@ impl Failures {
     }
 
     /// Returns `None` if too many are held already.
+    #[allow(deprecated, reason = "`try_update` needs Rust 1.95")]
     pub(super) fn hold(&self, text: String) -> Option<HeldTrace> {
         let add = |held| Some(held + OVERHEAD_BYTES + text.len()).filter(|total| *total <= self.max_bytes / HELD_SHARE);
         self.held_bytes.fetch_update(Relaxed, Relaxed, add).ok()?;

@@ -27,12 +27,15 @@ fn config(ca: &Ca, version: &'static SupportedProtocolVersion, policy: Policy<'_
         store
     };
     let hints = policy.lists.into_iter().flat_map(|ca| store(ca).subjects());
-    let verifier =
-        WebPkiClientVerifier::builder(store(policy.trusts).into()).clear_root_hint_subjects().add_root_hint_subjects(hints);
+    #[allow(deprecated, reason = "it is the only provider that the workspace builds")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(store(policy.trusts).into(), provider.clone());
+    let verifier = verifier.clear_root_hint_subjects().add_root_hint_subjects(hints);
     let verifier = if policy.is_required { verifier } else { verifier.allow_unauthenticated() };
     let key = KeyPair::generate().unwrap();
     let certificate = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().signed_by(&key, &ca.0).unwrap();
-    let builder = ServerConfig::builder_with_protocol_versions(&[version]).with_client_cert_verifier(verifier.build().unwrap());
+    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[version]).unwrap();
+    let builder = builder.with_client_cert_verifier(verifier.build().unwrap());
     builder.with_single_cert(vec![certificate.der().clone()], PrivateKeyDer::Pkcs8(key.serialize_der().into())).unwrap().into()
 }
 

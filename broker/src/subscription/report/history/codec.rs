@@ -135,8 +135,8 @@ impl<'a> Encoder<'a> {
     }
 
     pub(super) fn finish(self) -> Bytes {
-        // Only a sequence of unknown length or a full buffer can fail to be encoded.
-        postcard::serialize_with_flavor(&Value::First(self.row), Output(Vec::new())).unwrap_or_default().into()
+        // Only a sequence of unknown length can fail to be encoded.
+        postcard::to_vec(&Value::First(self.row)).unwrap_or_default().into()
     }
 
     fn event(&mut self, entry: &'a LogEntry, start: i64) -> Option<Event<'a>> {
@@ -197,23 +197,6 @@ impl<'a> Encoder<'a> {
             is_reported: call.is_reported,
             details,
         }
-    }
-}
-
-/// Most of a row is written byte by byte, for which `postcard::to_extend` makes a call each.
-struct Output(Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for Output {
-    type Output = Vec<u8>;
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
-        Ok(self.0)
     }
 }
 

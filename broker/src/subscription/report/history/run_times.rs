@@ -48,8 +48,8 @@ impl StoredRunTimes {
 fn encode(tasks: &BTreeMap<TopicId, RunTimes>) -> Vec<u8> {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let items: Vec<_> = tasks.iter().map(|(task, times)| (task.0, times.runs, milliseconds(times.longest))).collect();
-    // Only a sequence of unknown length or a full buffer can fail to be encoded.
-    postcard::to_extend(&items, Vec::new()).unwrap_or_default()
+    // Only a sequence of unknown length can fail to be encoded.
+    postcard::to_vec(&items).unwrap_or_default()
 }
 
 fn decode(value: &[u8]) -> BTreeMap<TopicId, RunTimes> {
