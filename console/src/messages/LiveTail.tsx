@@ -32,7 +32,7 @@ async function advance(queue: string, filter: Query, tail?: Tail): Promise<Tail>
 
 export function LiveTail({ queue, filter }: { queue: string; filter: Query }) {
   const [paused, setPaused] = useState(false);
-  const shown = useRef<Tail>();
+  const shown = useRef<Tail>(undefined);
   const { data, error } = useLoader(paused ? null : queue, () => advance(queue, filter, shown.current), TAIL_POLL_MS);
   shown.current = data ?? shown.current;
   return (

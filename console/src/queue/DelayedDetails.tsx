@@ -13,7 +13,7 @@ const MESSAGES_SHOWN = 10;
 export function DelayedDetails({ queue, put, isJob }: { queue: string; put: DelayedPut; isJob?: boolean }): VNode {
   const content = useLoader(`${queue} ${put.handle}`, () => readPut(queue, put, MESSAGES_SHOWN), null);
   // A schedule's message stays on screen while that of its next occurrence loads.
-  const shown = useRef<DelayedMessages>();
+  const shown = useRef<DelayedMessages>(undefined);
   shown.current = content.data ?? shown.current;
   return (
     <Loaded from={{ ...content, data: shown.current }}>

@@ -19,7 +19,7 @@ export const SkipMessage = ({ queue, name, partition, id }: MessageRef & { queue
 
 export function Skip({ queue, name }: { queue: string; name: string }) {
   const path = `${subscriberPath(queue, name)}/skip`;
-  const previewed = useRef<MessageRef>();
+  const previewed = useRef<MessageRef>(undefined);
   const preview = async (values: FormValues) => {
     const partitions = parsePartitions(values.text("partition"));
     if (partitions?.length !== 1) throw new Error("Enter one partition.");

@@ -55,7 +55,7 @@ function options(colors: string[], width: number, onHover: (index: number | null
 /** The legend shows the latest sample, or the one under the pointer. */
 export function Chart<K extends string>({ title, samples, lines, format }: Props<K>) {
   const container = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot>();
+  const plot = useRef<uPlot>(undefined);
   const [hovered, setHovered] = useState<number | null>(null);
   useLayoutEffect(() => {
     const element = container.current;

@@ -1,3 +1,4 @@
+import type { InputHTMLAttributes } from "preact";
 import { useId } from "preact/hooks";
 import { hasControls } from "../lib/bidi";
 
@@ -28,6 +29,8 @@ export function Field({ label, initial = "", hint, rows, choices, suggestions, e
   // Browsers ignore "off" on a password field, and would fill a saved token in as a webhook secret.
   const autocomplete = attributes.type === "password" && !attributes.required ? "new-password" : "off";
   const text = { ...common, defaultValue: String(initial), autocomplete, autocapitalize: "off", spellcheck: false } as const;
+  // Preact has one type for each kind of input, and cannot choose among them when the kind is a variable.
+  const input = { ...text, list: suggestions && `${id}-list` } as InputHTMLAttributes<HTMLInputElement>;
   // Unlike `selected`, `defaultSelected` survives a form reset. Preact's types lack it, hence the spread.
   const option = ([value, label]: [string, string]) => (
     <option key={value} value={value} {...{ defaultSelected: value === initial }}>
@@ -42,7 +45,7 @@ export function Field({ label, initial = "", hint, rows, choices, suggestions, e
       ) : rows ? (
         <textarea {...text} rows={rows} />
       ) : (
-        <input {...text} list={suggestions && `${id}-list`} />
+        <input {...input} />
       )}
       {suggestions && (
         <datalist id={`${id}-list`}>
