@@ -2,7 +2,7 @@
 IDL ?= ../../idl/hqueue.thrift
 SOURCES ?= .
 CXXFLAGS ?= -O1
-CXXFLAGS += -std=c++17 -Igenerated
+CXXFLAGS += -std=c++23 -Igenerated
 
 all: consumer producer
 consumer: consumer.o HQueueSubscriberService.o hqueue_types.o
