@@ -41,7 +41,6 @@ def start_client(system: System, url: str, processes: Processes, *, is_producer:
         "JOBS_URL": url,
         "JOBS_CONCURRENCY": str(CONCURRENCY),
         "JOBS_REPORT": str(report),
-        "PATH": f"{INSTALLED}/nodejs/bin:{os.environ['PATH']}",
     }
     command = system.program.command
     if is_producer:

@@ -1,6 +1,6 @@
 module hqueue-conformance
 
-go 1.25.0
+go 1.27
 
 require hqueue.invalid/sdk/go v0.0.0
 

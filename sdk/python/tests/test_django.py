@@ -103,7 +103,7 @@ def output_of(process):
 
 
 def django6():
-    return os.environ.get("DJANGO6_PYTHON") or pytest.skip("Django 6 needs Python 3.12")
+    return os.environ.get("DJANGO6_PYTHON") or pytest.skip("sdk/python/test installs Django 6")
 
 
 @pytest.fixture(params=["backport", "django6"])

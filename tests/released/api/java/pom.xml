@@ -4,6 +4,6 @@
   <artifactId>api-check</artifactId>
   <version>0</version>
   <dependencies>
-    <dependency><groupId>com.github.siom79.japicmp</groupId><artifactId>japicmp</artifactId><version>0.27.0</version></dependency>
+    <dependency><groupId>com.github.siom79.japicmp</groupId><artifactId>japicmp</artifactId><version>1.1.0</version></dependency>
   </dependencies>
 </project>

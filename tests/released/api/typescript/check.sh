@@ -5,8 +5,9 @@ paths=(sdk/typescript/src sdk/typescript/package.json sdk/typescript/tsconfig.js
 # This installs the compiler and Node's types.
 sdk/typescript/build
 ln -s "$PWD/sdk/typescript/node_modules" "$work/node_modules"
-# The scripts import the compiler, so they have to be next to it.
-cp "$here"/*.mjs "$work"
+# The scripts use the compiler's JavaScript API, which TypeScript 7 lacks. They have to be next to their own copy.
+[ -d "$tools/node_modules/typescript" ] || npm install --prefix "$tools" --loglevel error --no-audit --no-fund typescript@6.0.3
+cp "$here"/*.mjs "$tools"
 tsc=$work/node_modules/.bin/tsc
 
 # Only the declarations are needed. The SDK's own build checks the code.
@@ -14,7 +15,7 @@ build() { "$tsc" --project "$1/sdk/typescript" --noCheck; }
 
 compare() {
   rm -rf "$work/compared"
-  node "$work/assignments.mjs" "$released/sdk/typescript" "$current/sdk/typescript" "$work/compared" &&
+  node "$tools/assignments.mjs" "$released/sdk/typescript" "$current/sdk/typescript" "$work/compared" &&
     (cd "$work/compared" && "$tsc" --noEmit --strict --exactOptionalPropertyTypes --skipLibCheck --target es2023 --module preserve --types node ./*.ts)
 }
 
