@@ -14,7 +14,13 @@ pub struct BadSize(String);
 
 /// Parses a size into bytes, rounding a fraction of a byte down.
 pub fn parse(text: &str) -> Result<u64, BadSize> {
-    let bytes = text::trim(text).parse::<ByteSize>().ok().map(|size| size.as_u64());
+    // `ByteSize` refuses other white space before the unit, such as the no-break space of a copied value.
+    let spaced = text::trim(text).replace(char::is_whitespace, " ");
+    // It would also read `1.5` as one byte, although the unit was probably forgotten.
+    if spaced.contains('.') && !spaced.ends_with(char::is_alphabetic) {
+        return Err(BadSize(text.to_owned()));
+    }
+    let bytes = spaced.parse::<ByteSize>().ok().map(|size| size.as_u64());
     // `ByteSize` saturates on overflow.
     bytes.filter(|bytes| *bytes < u64::MAX).ok_or_else(|| BadSize(text.to_owned()))
 }
@@ -40,6 +46,7 @@ mod tests {
             ("1GB", 1_000_000_000),
             ("1g", 1_000_000_000),
             (" 10 MiB\n", 10 << 20),
+            ("10\u{a0}MiB", 10 << 20),
             ("256Mi", 256 << 20),
             ("1.5kib", 1536),
             ("9223372036854775807", i64::MAX.unsigned_abs()),
@@ -52,7 +59,9 @@ mod tests {
 
     #[test]
     fn ambiguous_and_overflowing_sizes_are_rejected() {
-        for text in ["", "MiB", "-1", "1.5", "1,5GB", "1,000", "1e6", "1 000", "17592186044416MiB", "99999999999999999999"] {
+        for text in
+            ["", "MiB", "-1", "1.5", "500.", "1,5GB", "1,000", "1e6", "1 000", "17592186044416MiB", "99999999999999999999"]
+        {
             assert!(parse(text).unwrap_err().to_string().contains(&format!("{text:?}")));
         }
     }

@@ -138,8 +138,7 @@ fn a_broker_dies_while_a_queue_is_dropped() {
 fn partitions_are_spread_evenly() {
     let cluster = Cluster::start(3);
     std::thread::scope(|scope| {
-        for n in 0..3 {
-            let broker = &cluster.brokers[n];
+        for (n, broker) in cluster.brokers.iter().enumerate() {
             scope.spawn(move || (0..6).for_each(|q| broker.create(&format!("q{n}-{q}"), 1 + q)));
         }
     });

@@ -7,7 +7,6 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from paths import INSTALLED
 from processes import Failure, Process, Processes
 from systems import System
 

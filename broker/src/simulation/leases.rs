@@ -98,7 +98,7 @@ impl Broker {
     }
 
     async fn puts(self: Arc<Self>, base: u64) {
-        for n in 0.. {
+        for n in 0..=u64::MAX {
             let broker = Arc::clone(&self);
             tokio::spawn(async move { broker.put(base + n).await });
             let pause = self.client.random.lock().unwrap().u64(10..200);

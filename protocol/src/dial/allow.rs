@@ -39,7 +39,8 @@ impl FromStr for AllowRule {
         if text.eq_ignore_ascii_case(PUBLIC_RULE) {
             return Ok(Self(Rule::Public));
         }
-        if let Ok(network) = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(|ip| ip.to_canonical().into())) {
+        let address = || text.parse::<IpAddr>().map(|ip| ip.to_canonical().into());
+        if let Ok(network) = without_leading_zeros(text).parse::<IpNet>().or_else(|_| address()) {
             return Ok(Self(Rule::Network(network)));
         }
         // `10.*` looks like a network, but would match `10.example.com`.
@@ -51,6 +52,19 @@ impl FromStr for AllowRule {
             "invalid rule {text:?}: expected a CIDR (10.0.0.0/8), an IP address, a host pattern (*.example.com) or {PUBLIC_RULE}"
         ))
     }
+}
+
+/// Turns `192.168.001.000/24` into `192.168.1.0/24`. Released versions read such numbers as decimal, but `IpNet` refuses them.
+fn without_leading_zeros(network: &str) -> String {
+    let is_octet = |digits: &str| digits.len() <= 3 && digits.bytes().all(|byte| byte.is_ascii_digit());
+    let plain = |part: &str| {
+        let digits = part.trim_end_matches(['.', ':', '/']);
+        match digits.parse::<u8>() {
+            Ok(number) if is_octet(digits) => format!("{number}{}", &part[digits.len()..]),
+            _ => part.to_owned(),
+        }
+    };
+    network.split_inclusive(['.', ':', '/']).map(plain).collect()
 }
 
 impl fmt::Display for AllowRule {
@@ -214,6 +228,21 @@ mod tests {
             ("::1%a.example.com", "[::1]:80", false),
         ] {
             assert_eq!(list.check(host, at(address)).is_ok(), allowed, "{host} at {address}");
+        }
+    }
+
+    #[test]
+    fn leading_zeros_in_a_network_are_decimal() {
+        for (typed, shown) in [
+            ("010.0.0.0/08", "10.0.0.0/8"),
+            ("192.168.001.000/24", "192.168.1.0/24"),
+            ("::ffff:010.0.0.0/104", "::ffff:10.0.0.0/104"),
+            ("2001:0db8:010::/48", "2001:db8:10::/48"),
+        ] {
+            assert_eq!(typed.parse::<AllowRule>().unwrap().to_string(), shown);
+        }
+        for typed in ["010.0.0.1", "0010.0.0.0/8", "+10.0.0.0/8", "256.0.0.0/8"] {
+            assert!(typed.parse::<AllowRule>().is_err(), "{typed}");
         }
     }
 

@@ -92,7 +92,7 @@ impl Watch {
 
     pub(super) fn set_upgrade(&self, to: oneshot::Sender<FrameStream>) {
         let mut upgrade = self.upgrade.lock();
-        *upgrade = Some(to).filter(|_| !self.is_closed());
+        *upgrade = (!self.is_closed()).then_some(to);
     }
 
     pub(super) fn take_upgrade(&self) -> Option<oneshot::Sender<FrameStream>> {

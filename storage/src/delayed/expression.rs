@@ -22,13 +22,23 @@ pub(super) fn normalize(typed: &str) -> Result<String, BadRecurrence> {
     if longest_step(minutes) > 60 || longest_step(hours) > 24 {
         return Err(BadRecurrence::Step(expression));
     }
-    Ok(replace_steps(&expression, |start, step, (first, last)| {
+    Ok(replace_steps(&mark_last_weekdays(&expression), |start, step, (first, last)| {
         if start == first.to_string() {
             return Some(format!("*/{step}"));
         }
         let is_one_value = start.ends_with(|end: char| end.is_ascii_alphanumeric()) && !start.contains('-');
         is_one_value.then(|| format!("{start}-{last}/{step}"))
     }))
+}
+
+/// Writes the weekdays `5-6L` as `5-6#L`, the only spelling that brokers before 0.1.6 can evaluate.
+fn mark_last_weekdays(expression: &str) -> String {
+    let Some((others, weekdays)) = expression.rsplit_once(' ') else { return expression.to_owned() };
+    let mark = |item: &str| match item.strip_suffix('L') {
+        Some(days) if days.contains(['-', '/']) && !days.contains(['#', 'L']) => format!("{days}#L"),
+        _ => item.to_owned(),
+    };
+    format!("{others} {}", weekdays.split(',').map(mark).collect::<Vec<_>>().join(","))
 }
 
 pub(super) fn parse(expression: &str) -> Result<Cron, BadRecurrence> {
@@ -128,6 +138,15 @@ mod tests {
         }
         for typed in ["60/5 * * * *", "0/0 * * * *", "0/90 * * * *", "/5 * * * *", "0 0 0/2 * *", "0 0 L/2 * *", "?/1 * * * *"] {
             assert!(normalize(typed).and_then(|stored| parse(&stored)).is_err(), "{typed}");
+        }
+    }
+
+    #[test]
+    fn the_last_weekdays_of_a_range_are_stored_as_older_brokers_read_them() {
+        for (typed, stored) in [("5-6l", "5-6#L"), ("0L,1-5/2L", "0L,1-5/2#L"), ("MON-FRI#L", "MON-FRI#L")] {
+            let stored = format!("0 0 * JUN-JUL {stored}");
+            assert_eq!(normalize(&format!("0 0 * jun-jul {typed}")).unwrap(), stored);
+            parse(&stored).unwrap();
         }
     }
 

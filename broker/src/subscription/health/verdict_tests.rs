@@ -113,7 +113,7 @@ fn verdict(situation: &str, outcome: &Outcome) -> String {
     health.on_ping_answered(has("answered"));
     task.streak = streak(has("task-full"), began);
     let mut common = streak(has("full"), began);
-    let since = Some(failed).filter(|_| !has("first-failure"));
+    let since = (!has("first-failure")).then_some(failed);
     let origin = match (has("redrive"), has("promised")) {
         (true, _) => FailureOrigin::Redrive,
         (false, true) => FailureOrigin::CallWithPromisedRetry,
@@ -135,7 +135,7 @@ fn verdict(situation: &str, outcome: &Outcome) -> String {
         holds_up_others: has("holds-up"),
         waiting: 0,
     };
-    let reply = reply_to(case, &mut health, &mut common, Some(&mut task).filter(|_| has("task")), ended);
+    let reply = reply_to(case, &mut health, &mut common, has("task").then_some(&mut task), ended);
     let has_place = |streak: &FailureStreak| streak.charged().next().is_some();
     let places = [(has_place(&common), "S"), (has_place(&task.streak), "T")];
     describe(reply) + &places.map(|(is_taken, mark)| if is_taken { mark } else { "" }).concat()

@@ -239,7 +239,7 @@ impl Replay {
         let record = record.strip_prefix(&[VERSION]).ok_or("unsupported version, which needs a newer release")?;
         let runs = record.strip_prefix(uid.as_bytes()).ok_or("it belongs to another queue")?;
         let info = |mut run: &[u8]| RunInfo { id: run.get_u64(), bytes: run.get_u64(), garbage: run.get_u64() };
-        self.runs = Some(runs.chunks_exact(24).map(info).collect());
+        self.runs = Some(runs.as_chunks::<24>().0.iter().map(|run| info(run)).collect());
         Ok(())
     }
 

@@ -182,7 +182,7 @@ impl SegmentHeader {
         if !self.is_table(table) {
             return None;
         }
-        table.chunks_exact(ENTRY_LEN).map(|entry| PartitionMark::decode(&mut Taker(entry))).collect()
+        table.as_chunks::<ENTRY_LEN>().0.iter().map(|entry| PartitionMark::decode(&mut Taker(entry))).collect()
     }
 }
 

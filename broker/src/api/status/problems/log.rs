@@ -62,7 +62,7 @@ pub async fn log_problems(context: Arc<Context>) {
 
 async fn log_surveys(context: &Context) {
     let mut known = Known::default();
-    for round in 1_usize.. {
+    for round in 1..=usize::MAX {
         tokio::time::sleep(INTERVAL).await;
         if round % SURVEYS_PER_INSPECTION == 0 {
             broker::inspect(context).await;

@@ -134,7 +134,7 @@ impl TaskCounts {
     }
 
     fn row_of(&self, task: TopicId) -> Option<TopicId> {
-        Some(task).filter(|_| self.tasks.len() < MAX_TASK_ROWS || self.tasks.contains_key(&Some(task)))
+        (self.tasks.len() < MAX_TASK_ROWS || self.tasks.contains_key(&Some(task))).then_some(task)
     }
 }
 
