@@ -63,7 +63,7 @@ export async function run(command: string, args: string[], cwd?: string): Promis
   try {
     return (await promisify(execFile)(command, args, { cwd, timeout: 2 * WAIT_MS })).stdout;
   } catch (error) {
-    throw new Error(`${String(error)}\n${(error as { stdout?: string }).stdout}`);
+    throw new Error(`${String(error)}\n${(error as { stdout?: string }).stdout}`, { cause: error });
   }
 }
 

@@ -72,6 +72,7 @@ function readToken(file: string): string {
     text = readFileSync(file, "utf8");
   } catch (error) {
     // This leaves out the file's name, which may be the token itself by mistake.
+    // eslint-disable-next-line preserve-caught-error -- The cause has that name too.
     throw new TypeError(`cannot read the token file (tokenFile or HQUEUE_TOKEN_FILE): ${(error as NodeJS.ErrnoException).code}`);
   }
   return checkToken(text);
