@@ -25,7 +25,7 @@
       <dependencies>
         <dependency><groupId>org.apache.hadoop</groupId><artifactId>hadoop-minicluster</artifactId><version>3.5.0</version></dependency>
         <!-- The mini cluster uses it outside of tests. -->
-        <dependency><groupId>junit</groupId><artifactId>junit</artifactId><version>4.13.2</version></dependency>
+        <dependency><groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter-api</artifactId><version>6.1.3</version></dependency>
       </dependencies>
     </profile>
     <profile>
