@@ -98,11 +98,11 @@ impl Peer {
             }
         }
         let client = match self {
-            Self::Kafka => "rdkafka 0.39 with librdkafka 2.12.1",
-            Self::Nats => "async-nats 0.51",
+            Self::Kafka => "rdkafka 0.40 with librdkafka 2.16.0",
+            Self::Nats => "async-nats 0.53",
             Self::RabbitMq => "lapin 4.12",
             Self::Redis => "redis 1.8",
-            Self::RocketMq => "rocketmq-client 5.3.3, Java, in a process of its own",
+            Self::RocketMq => "rocketmq-client 5.5.1, Java, in a process of its own",
         };
         Ok(PeerReport { name: self.name().to_owned(), version: self.version(installed), client: client.to_owned(), knobs })
     }
