@@ -129,3 +129,26 @@ fn a_rejected_subscriber_is_not_left_behind() {
     assert_eq!([refusal(added).code, refusal(subscribed).code], [TErrorCode::TOO_LARGE; 2]);
     broker.run(&["delete_subscriber", "q", "s", "--yes"]).refused(1, &["no subscriber"]);
 }
+
+/// The workers of a new subscriber start one by one, before the record that names its partitions arrives.
+#[test]
+fn a_subscriber_that_is_being_added_never_looks_caught_up() {
+    const PARTITIONS: i16 = 32;
+    let broker = Broker::start();
+    broker.create("q", PARTITIONS.into());
+    broker.put("q", PARTITIONS - 1, &["waiting"]);
+    let mut admin = broker.admin();
+    for number in 0..20 {
+        let name = format!("s{number}");
+        std::thread::scope(|scope| {
+            let adding = scope.spawn(|| broker.run(&["add_subscriber", "q", &name, "--from", "earliest"]).text().to_owned());
+            while !adding.is_finished() {
+                let listed = admin.list_subscribers("q".into()).unwrap();
+                if let Some(status) = listed.iter().find(|status| status.name.as_deref() == Some(name.as_bytes())) {
+                    assert!(status.lag_messages == Some(1) || status.lag_partial == Some(true), "{status:?}");
+                }
+            }
+        });
+        admin.delete_subscriber("q".into(), name.into()).unwrap();
+    }
+}

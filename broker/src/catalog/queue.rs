@@ -268,8 +268,12 @@ impl Queue {
     }
 
     /// The partitions that the subscription reads on this broker, and for which it has no worker.
+    ///
+    /// While a subscriber is being added, any partition may still get a worker, here or on another broker.
     pub fn missing_workers(&self, subscription: &Subscription) -> impl Iterator<Item = i16> {
-        (0..self.partitions()).filter(|p| self.owns(*p) && subscription.worker(*p).is_none() && subscription.reads_any(&[*p]))
+        let is_unknown = subscription.awaits_record();
+        let is_needed = move |partition| is_unknown || (self.owns(partition) && subscription.reads_any(&[partition]));
+        (0..self.partitions()).filter(move |p| subscription.worker(*p).is_none() && is_needed(*p))
     }
 
     pub fn worker(&self, subscriber: &str, partition: i16) -> Option<Arc<SubscriptionWorker>> {

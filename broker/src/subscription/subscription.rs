@@ -155,6 +155,15 @@ impl Subscription {
         self.record_expected_until.lock().is_none()
     }
 
+    /// Whether a command may still be adding this subscriber, so that its partitions are unknown.
+    ///
+    /// A subscriber that was registered by hand has no record either, but it has an address.
+    pub fn awaits_record(&self) -> bool {
+        !self.is_record_stored()
+            && self.record_expected_until.lock().is_some_and(|until| Instant::now() < until)
+            && self.status().endpoint_addresses().is_empty()
+    }
+
     /// Whether the stored record asks for one of these partitions.
     pub fn reads_any(&self, partitions: &[i16]) -> bool {
         let record = self.record.lock();
