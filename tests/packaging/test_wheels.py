@@ -11,8 +11,8 @@ from project import Project
 def python(packages, tmp_path_factory):
     project = Project(tmp_path_factory.mktemp("python"), [])
     project.run(sys.executable, "-m", "venv", "env")
-    # Without the flag, pip could use a wheel that it once compiled and cached.
-    project.run("env/bin/pip", "install", "--only-binary", ":all:", *packages.glob("*.whl"))
+    # Where `thrift` has no wheel, pip installs it from source. Its cache could hold a wheel that it once built with a compiler.
+    project.run("env/bin/pip", "install", "--no-cache-dir", *packages.glob("*.whl"))
     return project
 
 
