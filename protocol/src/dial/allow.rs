@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv6Net};
 use wildmatch::WildMatch;
 
 use super::public::is_public;
@@ -39,8 +39,8 @@ impl FromStr for AllowRule {
         if text.eq_ignore_ascii_case(PUBLIC_RULE) {
             return Ok(Self(Rule::Public));
         }
-        let address = || text.parse::<IpAddr>().map(|ip| ip.to_canonical().into());
-        if let Ok(network) = without_leading_zeros(text).parse::<IpNet>().or_else(|_| address()) {
+        let address = || text.parse::<IpAddr>().ok().map(|ip| ip.to_canonical().into());
+        if let Some(network) = parse_network(text).or_else(address) {
             return Ok(Self(Rule::Network(network)));
         }
         // `10.*` looks like a network, but would match `10.example.com`.
@@ -52,6 +52,16 @@ impl FromStr for AllowRule {
             "invalid rule {text:?}: expected a CIDR (10.0.0.0/8), an IP address, a host pattern (*.example.com) or {PUBLIC_RULE}"
         ))
     }
+}
+
+fn parse_network(text: &str) -> Option<IpNet> {
+    let text = without_leading_zeros(text);
+    text.parse().ok().or_else(|| {
+        // Released versions also accept a `::` that stands for no group, as in `1:2:3:4::5:6:7:8/64`.
+        let (head, tail) = text.split_once("::")?;
+        let joined = if head.is_empty() { tail.to_owned() } else { format!("{head}:{tail}") };
+        joined.parse::<Ipv6Net>().ok().filter(|_| !joined.contains("::")).map(IpNet::V6)
+    })
 }
 
 /// Turns `192.168.001.000/24` into `192.168.1.0/24`. Released versions read such numbers as decimal, but `IpNet` refuses them.
@@ -242,6 +252,16 @@ mod tests {
             assert_eq!(typed.parse::<AllowRule>().unwrap().to_string(), shown);
         }
         for typed in ["010.0.0.1", "0010.0.0.0/8", "+10.0.0.0/8", "256.0.0.0/8"] {
+            assert!(typed.parse::<AllowRule>().is_err(), "{typed}");
+        }
+    }
+
+    #[test]
+    fn a_double_colon_in_a_network_may_stand_for_no_group() {
+        for typed in ["1:2:3:4::5:6:7:8/64", "::1:2:3:4:5:6:7:8/64", "1:2:3::4:5:6:0.7.0.8/64"] {
+            assert_eq!(typed.parse::<AllowRule>().unwrap().to_string(), "1:2:3:4:5:6:7:8/64");
+        }
+        for typed in ["1::2::3/64", "1:::2/64", "::::/0", "1:2:3:4::5:6:7:8:9/64", "1:2:3:4::5:6:7:8"] {
             assert!(typed.parse::<AllowRule>().is_err(), "{typed}");
         }
     }
