@@ -19,6 +19,7 @@ mod patch;
 mod problem;
 mod queue;
 mod ranges;
+mod reserved_key;
 mod selector;
 mod subscriber;
 mod task;
@@ -37,6 +38,8 @@ pub use self::new_message::*;
 pub use self::queue::*;
 #[doc(hidden)]
 pub use self::ranges::partitions as partition_ranges;
+#[doc(hidden)]
+pub use self::reserved_key::parse_messages;
 pub use self::selector::JobSelector;
 pub use self::subscriber::*;
 pub use self::text::{escaped, rfc3339};

@@ -29,6 +29,18 @@ fn json_values_are_stored_as_written() {
 }
 
 #[test]
+fn a_value_may_contain_the_key_that_the_json_library_reserves() {
+    let (broker, http) = start(1);
+    let value = r#"{"order": {"$serde_json::private::RawValue": 1.10}}"#;
+    let message = format!(r#"{{"topic": "t", "value": {value}}}"#);
+    let request = format!(r#"{{"messages": [{{"topic": "t", "value": 1}}, {message}]}}"#);
+    http.post(MESSAGES, &request);
+    http.post("queues/q/batch", format!(r#"{{"requests": [{request}]}}"#));
+    broker.run_with(&["import", "q", "-"], message.as_bytes()).text();
+    assert_eq!(values(&http.get(MESSAGES)), ["1", value, "1", value, value]);
+}
+
+#[test]
 fn errors_name_the_field_and_repeat_no_secret() {
     let (_broker, http) = start(1);
     let good = json!([{"topic": "t", "value": "v"}]);
