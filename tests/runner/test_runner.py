@@ -164,7 +164,11 @@ class Steps(StepsCase):
 
     def test_a_step_knows_its_tier(self):
         for arguments, tier in [([], "core"), (["--ci"], "ci"), (["tier"], "all"), (["--core", "tier"], "core")]:
-            self.check(self.steps("tier core a 60", *arguments), 0, f"tier is {tier}")
+            self.check(self.steps("tier core,ci,all a 60", *arguments), 0, f"tier is {tier}")
+
+    def test_a_step_is_told_only_the_tiers_in_its_row(self):
+        for tiers, arguments, tier in [("core,all", ["--ci"], "core"), ("core,ci", ["--all"], "ci"), ("ci,all", ["--core", "tier"], "ci")]:
+            self.check(self.steps(f"tier {tiers} a 60", *arguments), 0, f"tier is {tier}")
 
     def test_the_twenty_slowest_tests_are_listed(self):
         output = self.check(self.steps("times core a 60"), 0)
@@ -213,7 +217,7 @@ class Resume(StepsCase):
             (self.path / "child").unlink()
 
     def test_files_settings_and_the_tier_count_but_staging_does_not(self):
-        table = "one core a 60"
+        table = "one core,ci a 60"
         self.ran(table)
         for change in (
             lambda: self.source.write_text("other"),
@@ -227,6 +231,11 @@ class Resume(StepsCase):
         self.assertEqual(self.ran(table, "--resume", "--ci"), "one")
         self.git("add", ".")
         self.assertEqual(self.ran(table, "--ci", "--resume"), "")
+
+    def test_a_larger_tier_repeats_only_the_steps_that_run_more_tests_in_it(self):
+        table = "same ci a 60\nlarger ci,all a 60\nnew all a 60"
+        self.assertEqual(self.ran(table, "--ci"), "same larger")
+        self.assertEqual(self.ran(table, "--all", "--resume"), "larger new")
 
     def test_a_step_during_which_the_tree_changed_counts_for_neither_tree(self):
         for text in ("first", "first", "edited\n"):

@@ -1,4 +1,4 @@
-"""Records how each step has ended, under a hash of the working tree, the tier and the HQUEUE_ variables."""
+"""Records how each step has ended in each tier, under a hash of the working tree and the HQUEUE_ variables."""
 
 import hashlib
 import os
@@ -33,27 +33,28 @@ def tree_hash() -> str | None:
 
 
 class Results:
-    def __init__(self, tier: str) -> None:
+    def __init__(self) -> None:
         self.tree = tree_hash()
         self.commit = git("rev-parse", "HEAD").decode().strip()
         settings = sorted(item for item in os.environ.items() if item[0].startswith("HQUEUE_"))
-        key = hashlib.sha256(repr((self.tree, tier, settings)).encode()).hexdigest()
+        key = hashlib.sha256(repr((self.tree, settings)).encode()).hexdigest()
         self.directory = Path(os.environ.get("CARGO_TARGET_DIR", "target"), "test-results", key)
 
-    def file(self, step: str) -> Path:
+    def file(self, step: str, tier: str) -> Path:
         # This step builds the last commit instead of the working tree.
-        return self.directory / (f"{step}-{self.commit}" if step == "packages" else step)
+        return self.directory / (f"{step}-{self.commit}" if step == "packages" else f"{step}-{tier}")
 
-    def has_passed(self, step: str) -> bool:
-        return self.file(step).is_file() and self.file(step).read_text() == "passed"
+    def has_passed(self, step: str, tier: str) -> bool:
+        file = self.file(step, tier)
+        return file.is_file() and file.read_text() == "passed"
 
-    def record(self, step: str, outcome: str) -> None:
+    def record(self, step: str, tier: str, outcome: str) -> None:
         if self.tree and self.tree != tree_hash():
             say("== the tree has changed during this run, so no further results are recorded")
             self.tree = None
         if self.tree:
             try:
                 self.directory.mkdir(parents=True, exist_ok=True)
-                self.file(step).write_text(outcome)
+                self.file(step, tier).write_text(outcome)
             except OSError as error:
                 say(f"== the result of {step} is not recorded: {error}")

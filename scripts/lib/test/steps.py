@@ -1,6 +1,6 @@
 """Runs the steps of scripts/test, which describes the table: steps.py TABLE SCRIPT [--core | --ci | --all] [--resume] [STEP...]
 
-A step is the command `SCRIPT --step NAME`, with the tier in $HQUEUE_TEST_TIER.
+A step is the command `SCRIPT --step NAME`, with the tier whose tests it runs in $HQUEUE_TEST_TIER.
 It may leave JUnit XML files in the directory $HQUEUE_TEST_REPORTS.
 """
 
@@ -27,7 +27,8 @@ PASSED = ("passed", "passed earlier")
 @dataclass
 class Step:
     name: str
-    tier: str
+    # The first is the smallest that runs it. It runs more tests in each of the others.
+    tiers: list[str]
     lane: str
     deadline: float
     after: list[str]
@@ -38,6 +39,11 @@ class Step:
     outcome: str = ""
     excerpt: Excerpt = field(default_factory=Excerpt)
 
+    def tier_within(self, tier: str) -> str:
+        """Returns the tier whose tests the step runs, in a run of this tier."""
+        included = TIERS[: TIERS.index(tier) + 1]
+        return next((own for own in reversed(self.tiers) if own in included), self.tiers[0])
+
     def on_line(self, line: str) -> None:
         self.excerpt.read(line)
         say(f"[{self.name}] {line}")
@@ -45,11 +51,11 @@ class Step:
 
 def parse(table: str) -> list[Step]:
     steps: list[Step] = []
-    for name, tier, lane, seconds, *after in filter(None, map(str.split, table.splitlines())):
+    for name, tiers, lane, seconds, *after in filter(None, map(str.split, table.splitlines())):
         # A step can wait only for earlier rows, so there is no cycle.
         if unknown := set(after) - {step.name for step in steps}:
             sys.exit(f"the step {name} comes after {', '.join(unknown)}, which must be above it in the table")
-        steps.append(Step(name, tier, lane, float(seconds) * scale(), after))
+        steps.append(Step(name, tiers.split(","), lane, float(seconds) * scale(), after))
     return steps
 
 
@@ -62,7 +68,7 @@ def split_arguments(arguments: tuple[str, ...]) -> tuple[str, set[str]]:
 
 def select(steps: list[Step], tier: str, names: set[str]) -> list[Step]:
     if not names:
-        return [step for step in steps if TIERS.index(step.tier) <= TIERS.index(tier)]
+        return [step for step in steps if TIERS.index(step.tiers[0]) <= TIERS.index(tier)]
     if unknown := names - {step.name for step in steps}:
         print(f"unknown step: {' '.join(unknown)}\nthe steps are: {' '.join(step.name for step in steps)}", file=sys.stderr)
         sys.exit(2)
@@ -80,11 +86,11 @@ class Run:
         self.steps = steps
         self.script = script
         self.reports = reports
-        self.results = Results(tier)
+        self.results = Results()
         self.began = time.monotonic()
 
     def resume(self) -> None:
-        remaining = [step for step in self.steps if not self.results.has_passed(step.name)]
+        remaining = [step for step in self.steps if not self.results.has_passed(step.name, step.tier_within(self.tier))]
         # Another tree may have been built since then.
         needs_build = any("build" in step.after for step in remaining)
         for step in self.steps:
@@ -102,7 +108,7 @@ class Run:
         reports.mkdir()
         priority = ["nice", "-n", "19"] if step.lane == "idle" else []
         command = [*priority, self.script, "--step", step.name]
-        environment = {"HQUEUE_TEST_REPORTS": str(reports), "HQUEUE_TEST_TIER": self.tier}
+        environment = {"HQUEUE_TEST_REPORTS": str(reports), "HQUEUE_TEST_TIER": step.tier_within(self.tier)}
         step.process = Process(command, environment, step.on_line)
 
     def end(self, step: Step, process: Process, outcome_if_running: str) -> None:
@@ -110,7 +116,7 @@ class Run:
         was_running = process.is_running()
         outcome = "passed" if process.finish() == 0 else "FAILED"
         step.outcome = outcome_if_running if was_running else outcome
-        self.results.record(step.name, step.outcome)
+        self.results.record(step.name, step.tier_within(self.tier), step.outcome)
         say(f"== {step.name} {step.outcome} after {step.seconds:.0f} s")
 
     def advance(self, step: Step) -> None:
