@@ -20,12 +20,12 @@ fn has_reserved_key(json: &str) -> bool {
 }
 
 fn quote_values(json: &str) -> Option<String> {
-    if !has_reserved_key(json) {
+    if !json.contains('$') && !json.contains("\\u0024") {
         return None;
     }
     // This copy has no reserved key, and all its values are at their original offsets.
     let masked = json.replace('$', "_").replace("\\u0024", "\\u005f");
-    let mut quoted = String::with_capacity(json.len());
+    let mut quoted = String::new();
     let mut copied = 0;
     let mut on_value = |value: &RawValue| {
         let start = value.get().as_ptr().addr() - masked.as_ptr().addr();
@@ -39,9 +39,10 @@ fn quote_values(json: &str) -> Option<String> {
         }
     };
     let values = Values { is_headers: false, on_value: &mut on_value };
-    values.deserialize(&mut serde_json::Deserializer::from_str(&masked)).ok()?;
-    quoted.push_str(json.get(copied..)?);
-    Some(quoted)
+    // If the text has another fault, parsing the result will describe it.
+    drop(values.deserialize(&mut serde_json::Deserializer::from_str(&masked)));
+    let rest = json.get(copied..).filter(|_| copied > 0)?;
+    Some(quoted + rest)
 }
 
 /// Visits the values of the messages and of their headers, in order.
@@ -134,5 +135,13 @@ mod tests {
         ] {
             assert!(stored(&json).is_err(), "{json}");
         }
+    }
+
+    #[test]
+    fn a_later_fault_is_not_blamed_on_the_value() {
+        let [value, ..] = VALUES;
+        assert!(stored(&format!(r#"{{"topic": "t", "value": {value}"#)).unwrap_err().is_eof());
+        let error = stored(&format!(r#"{{"topic": "t", "value": {value}, "headers": 5}}"#)).unwrap_err();
+        assert!(error.to_string().contains("an object of header names"), "{error}");
     }
 }

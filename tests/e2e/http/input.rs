@@ -41,6 +41,14 @@ fn a_value_may_contain_the_key_that_the_json_library_reserves() {
 }
 
 #[test]
+fn a_match_on_the_key_that_the_json_library_reserves_is_exported() {
+    let (broker, http) = start(1);
+    broker.run(&["add_subscriber", "q", "s", "--match", "$serde_json::private::RawValue=x"]).text();
+    let reply = http.send("GET", "queues/q/definition", "");
+    assert!(reply.body.contains(r#""match":{"$serde_json::private::RawValue":"#), "{reply:?}");
+}
+
+#[test]
 fn errors_name_the_field_and_repeat_no_secret() {
     let (_broker, http) = start(1);
     let good = json!([{"topic": "t", "value": "v"}]);

@@ -17,7 +17,6 @@ use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::rpc;
 use serde_json::Value;
-use serde_json::value::to_raw_value;
 
 use self::queue::QueuePlan;
 use self::schedules::Declared;
@@ -72,13 +71,16 @@ impl Definitions<'_> {
             let settings = self
                 .subscriber(name, &subscriber)
                 .await?
-                .map(|found| to_raw_value(&exported(found.definition(&subscriber), of_subscribers)));
+                .map(|found| serde_json::to_string(&exported(found.definition(&subscriber), of_subscribers)));
             Ok::<_, Refusal>(settings.transpose().map_err(Refusal::failed)?.map(|settings| (subscriber, settings)))
         };
         let found: Vec<_> = stream::iter(names).map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
-        let subscribers = to_raw_value(&BTreeMap::from_iter(found.into_iter().flatten())).map_err(Refusal::failed)?;
+        // A `RawValue` would refuse a `match` on the one header name that `serde_json` reserves.
+        let member = |(subscriber, settings): (String, String)| format!("{}:{settings}", Value::from(subscriber));
+        let members: Vec<_> = BTreeMap::from_iter(found.into_iter().flatten()).into_iter().map(member).collect();
+        let subscribers = members.join(",");
         let settings = Value::from_iter(exported(queue::settings_of(&record), of_queue));
-        Ok(format!(r#"{{"settings":{settings},"subscribers":{subscribers}}}"#))
+        Ok(format!(r#"{{"settings":{settings},"subscribers":{{{subscribers}}}}}"#))
     }
 
     /// [`apply`](Self::apply), with the result as JSON. The command line sends a large definition in parts, so it finds the schedules that
