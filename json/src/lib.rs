@@ -19,8 +19,8 @@ mod patch;
 mod problem;
 mod queue;
 mod ranges;
-mod reserved_key;
 mod selector;
+mod source_text;
 mod subscriber;
 mod task;
 mod text;
@@ -38,8 +38,6 @@ pub use self::new_message::*;
 pub use self::queue::*;
 #[doc(hidden)]
 pub use self::ranges::partitions as partition_ranges;
-#[doc(hidden)]
-pub use self::reserved_key::parse_messages;
 pub use self::selector::JobSelector;
 pub use self::subscriber::*;
 pub use self::text::{escaped, rfc3339};

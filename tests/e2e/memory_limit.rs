@@ -189,6 +189,27 @@ fn concurrent_large_puts_and_fetches_all_succeed() {
 }
 
 #[test]
+fn the_text_of_a_json_value_does_not_change_the_memory_that_it_takes() {
+    const MESSAGES: usize = 9;
+    const FILLER_BYTES: usize = 1_500_000;
+    let peak_of = |value: &str, more_fields: &str| {
+        let broker = limited_broker(1);
+        let message = format!(r#"{{"topic":"t","value":[{value},"{}"]}}"#, "a".repeat(FILLER_BYTES));
+        let body = format!(r#"{{"messages":[{}]{more_fields}}}"#, vec![message; MESSAGES].join(","));
+        let status = Http::new(&broker).send("POST", "queues/q/messages", &body).status;
+        assert_eq!(status < 300, more_fields.is_empty(), "status {status}");
+        broker.figures().peak_rss_bytes
+    };
+    for more_fields in ["", r#","colour":1"#] {
+        let ordinary = peak_of(r#"{"key":1}"#, more_fields);
+        let reserved = peak_of(r#"{"$serde_json::private::RawValue":1}"#, more_fields);
+        // Half a body is less than one copy, and more than two brokers differ by chance.
+        let allowance = (MESSAGES * FILLER_BYTES / 2) as u64;
+        assert!(reserved < ordinary + allowance, "{reserved} bytes instead of {ordinary}");
+    }
+}
+
+#[test]
 fn large_dead_letters_are_stored_and_redriven_within_the_limit() {
     let broker = &limited_broker(2);
     (0..2).for_each(|partition| put_large(broker, partition));

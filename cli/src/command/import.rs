@@ -171,10 +171,6 @@ impl Importer {
         if !line.trim().starts_with('{') || line.trim() == "{" {
             return Err("expected one JSON object per line, as printed by scan --format json or jq -c".to_owned());
         }
-        hqueue_json::parse_messages(line, |line| self.parse_object(line))
-    }
-
-    fn parse_object(&self, line: &str) -> Result<(Option<i16>, NewMessage), String> {
         let json = serde_json::from_str::<hqueue_json::NewMessage>(line).map_err(|error| {
             // Tracking the field is slow, so only a bad line is parsed this way.
             let tracked = serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(line));

@@ -32,7 +32,7 @@ fn json_values_are_stored_as_written() {
 fn a_value_may_contain_the_key_that_the_json_library_reserves() {
     let (broker, http) = start(1);
     let value = r#"{"order": {"$serde_json::private::RawValue": 1.10}}"#;
-    let message = format!(r#"{{"topic": "t", "value": {value}}}"#);
+    let message = format!(r#"{{"topic": "t", "value": {value}, "headers": {{"h": {value}}}}}"#);
     let request = format!(r#"{{"messages": [{{"topic": "t", "value": 1}}, {message}]}}"#);
     http.post(MESSAGES, &request);
     http.post("queues/q/batch", format!(r#"{{"requests": [{request}]}}"#));

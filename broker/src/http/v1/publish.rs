@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::http::HeaderMap;
-use hqueue_json::{NewMessage, Published, parse_messages};
+use hqueue_json::{NewMessage, Published};
 use hqueue_protocol::generated::TPublishResult;
 use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::limits::{MAX_REQUEST_BYTES, MAX_STORED_MESSAGE_BYTES};
@@ -140,13 +140,12 @@ impl<'t> PublishRequest<'t> {
     }
 
     fn parse(body: &[u8], max_message_bytes: usize, trace: TraceContext<'t>) -> Result<Self> {
-        parse_messages(json_text::<Self>(body)?, |text| {
-            let mut json = serde_json::Deserializer::from_str(text);
-            let mut request = Self::new(body.len(), max_message_bytes, trace);
-            let Err(error) = json.deserialize_map(&mut request).and_then(|()| json.end()) else { return Ok(request) };
-            let malformed = || invalid_body::<Self>(text, &mut Self::new(0, max_message_bytes, trace), &error);
-            Err(request.rejection().map_or_else(malformed, Problem::from))
-        })
+        let text = json_text::<Self>(body)?;
+        let mut json = serde_json::Deserializer::from_str(text);
+        let mut request = Self::new(body.len(), max_message_bytes, trace);
+        let Err(error) = json.deserialize_map(&mut request).and_then(|()| json.end()) else { return Ok(request) };
+        let malformed = || invalid_body::<Self>(text, &mut Self::new(0, max_message_bytes, trace), &error);
+        Err(request.rejection().map_or_else(malformed, Problem::from))
     }
 
     /// Why parsing failed, if a message was the cause.

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::http::HeaderMap;
-use hqueue_json::{Published, parse_messages};
+use hqueue_json::Published;
 use hqueue_protocol::generated::{TErrorCode, TErrorReason};
 use hqueue_protocol::limits::{MAX_PUBLISH_REQUESTS, MAX_REQUEST_BYTES};
 use hqueue_protocol::stored::{PublishOutcome, PublishPart};
@@ -120,14 +120,13 @@ fn parse(body: &[u8], headers: &HeaderMap, max_message_bytes: usize, trace: Trac
     if headers.get("hq-key").is_some_and(|key| !key.is_empty()) {
         return Err(Problem::invalid("a batch takes no hq-key header: set `key` in each request"));
     }
+    let text = json_text::<PublishBatch<'_>>(body)?;
+    let mut json = serde_json::Deserializer::from_str(text);
     let new = || PublishBatch { requests: Requests { trace, parts: Vec::new(), max_message_bytes, rejection: None } };
-    parse_messages(json_text::<PublishBatch<'_>>(body)?, |text| {
-        let mut json = serde_json::Deserializer::from_str(text);
-        let mut batch = new();
-        let Err(error) = batch.deserialize(&mut json).and_then(|()| json.end()) else { return Ok(batch.requests.parts) };
-        drop(batch.requests.parts);
-        Err(batch.requests.rejection.unwrap_or_else(|| invalid_body::<PublishBatch<'_>>(text, &mut new(), &error)))
-    })
+    let mut batch = new();
+    let Err(error) = batch.deserialize(&mut json).and_then(|()| json.end()) else { return Ok(batch.requests.parts) };
+    drop(batch.requests.parts);
+    Err(batch.requests.rejection.unwrap_or_else(|| invalid_body::<PublishBatch<'_>>(text, &mut new(), &error)))
 }
 
 impl<'de> DeserializeSeed<'de> for &mut PublishBatch<'_> {

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
-use hqueue_json::{NewMessage, parse_messages};
+use hqueue_json::NewMessage;
 use hqueue_protocol::stored::PutBatch;
 use serde::{Deserialize, Serialize};
 
@@ -73,12 +73,13 @@ async fn send_test_event(
 ) -> Result<Json<TestedWebhook>> {
     // The reservation lasts until the test ends.
     let body = client.backend.bodies.read(client.caller.tenant(path.queue.as_bytes()), body, MAX_COMMAND_BYTES).await?;
-    let (partition, message) = parse_messages(json_text::<NewMessage>(&body.bytes)?, parse_message)?;
+    let (partition, message) = parse_message(&body.bytes)?;
     let args = TestEventArgs { queue: path.queue, subscriber: path.subscriber, address: query.address, partition, message };
     Ok(Json(call!(client.test_events.send(args))?.into()))
 }
 
-fn parse_message(text: &str) -> Result<(i16, PutBatch)> {
+fn parse_message(body: &[u8]) -> Result<(i16, PutBatch)> {
+    let text = json_text::<NewMessage>(body)?;
     let malformed = |error| invalid_body::<NewMessage>(text, PhantomData::<NewMessage>, &error);
     let message = serde_json::from_str::<NewMessage>(text).map_err(malformed)?.decode().map_err(Problem::invalid)?;
     let headers: Vec<_> = message.headers.iter().map(|(name, value)| (&**name, &**value)).collect();
