@@ -21,11 +21,22 @@ need_packages() {
   [ "${#missing[@]}" = 0 ] || install_packages "${missing[@]}"
 }
 
+# with_retries COMMAND...: runs a program that downloads, up to three times. One lost connection must not fail an hour of tests.
+with_retries() {
+  local attempt
+  for attempt in 1 2; do
+    "$@" && return
+    echo "attempt $attempt failed, so trying again: $*" >&2
+    sleep "$attempt"
+  done
+  "$@"
+}
+
 # need_node_modules DIRECTORY: installs the npm packages in its lock file, unless they are up to date.
 need_node_modules() {
   need_command npm npm
   cmp -s "$1/package-lock.json" "$1/node_modules/.installed" && return
-  npm ci --prefix "$1" --loglevel error --ignore-scripts --no-audit --no-fund
+  with_retries npm ci --prefix "$1" --loglevel error --ignore-scripts --no-audit --no-fund
   cp "$1/package-lock.json" "$1/node_modules/.installed"
 }
 
@@ -34,7 +45,7 @@ need_node_modules() {
 make_venv() {
   python3 -m pip --version >/dev/null 2>&1 || install_packages python3-pip
   python3 -m venv --clear --without-pip "$1"
-  python3 -m pip --python "$1/bin/python" install --quiet --disable-pip-version-check --no-compile "${@:2}"
+  with_retries python3 -m pip --python "$1/bin/python" install --quiet --disable-pip-version-check --no-compile "${@:2}"
 }
 
 # install_packages PACKAGE...: one process at a time; fetches the lists of packages only if these do not do.
@@ -46,7 +57,7 @@ install_packages() {
     export DEBIAN_FRONTEND=noninteractive
     install=(apt-get install -y -qq -o DPkg::Lock::Timeout=300 "$@")
     "${as_root[@]}" "${install[@]}" >/dev/null 2>&1 && exit
-    "${as_root[@]}" apt-get update -qq
-    "${as_root[@]}" "${install[@]}" >/dev/null
+    with_retries "${as_root[@]}" apt-get update -qq
+    with_retries "${as_root[@]}" "${install[@]}" >/dev/null
   ) 8>"${TMPDIR:-/tmp}/hqueue-install.$(id -u).lock"
 }

@@ -15,6 +15,6 @@ mkdir -p "$target/sdk-python"
   [ "$wanted" != "$(cat "$venv/installed" 2>/dev/null)" ] || exit 0
   python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
   python3 -m venv --clear "$venv"
-  "$venv/bin/pip" install --quiet --disable-pip-version-check -r sdk/python/requirements-test.txt --editable sdk/python
+  with_retries "$venv/bin/pip" install --quiet --disable-pip-version-check -r sdk/python/requirements-test.txt --editable sdk/python
   echo "$wanted" >"$venv/installed"
 ) 9>"$target/sdk-python/lock"

@@ -6,7 +6,7 @@ paths=(sdk/typescript/src sdk/typescript/package.json sdk/typescript/tsconfig.js
 sdk/typescript/build
 ln -s "$PWD/sdk/typescript/node_modules" "$work/node_modules"
 # The scripts use the compiler's JavaScript API, which TypeScript 7 lacks. They have to be next to their own copy.
-[ -d "$tools/node_modules/typescript" ] || npm install --prefix "$tools" --loglevel error --no-audit --no-fund typescript@6.0.3
+[ -d "$tools/node_modules/typescript" ] || with_retries npm install --prefix "$tools" --loglevel error --no-audit --no-fund typescript@6.0.3
 cp "$here"/*.mjs "$tools"
 tsc=$work/node_modules/.bin/tsc
 
