@@ -39,6 +39,8 @@ pub use self::queue::*;
 #[doc(hidden)]
 pub use self::ranges::partitions as partition_ranges;
 pub use self::selector::JobSelector;
+#[doc(hidden)]
+pub use self::source_text::source_text;
 pub use self::subscriber::*;
 pub use self::text::{escaped, rfc3339};
 

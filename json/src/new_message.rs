@@ -10,7 +10,7 @@ use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use serde::de::{Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::source_text::SourceText;
+use crate::source_text;
 
 /// A parsed header takes several times the memory of its JSON.
 const MAX_HEADERS: usize = 100_000;
@@ -138,7 +138,7 @@ struct AnyValue<'a>(Text<'a>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for AnyValue<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let SourceText(json) = SourceText::deserialize(deserializer)?;
+        let json = source_text(deserializer)?;
         let text = match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
             Some(text) if text.contains('\\') => {
                 Cow::Owned(serde_json::from_str(json).map_err(|_| Error::custom("the string has an unpaired surrogate"))?)

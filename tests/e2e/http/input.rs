@@ -38,6 +38,8 @@ fn a_value_may_contain_the_key_that_the_json_library_reserves() {
     http.post("queues/q/batch", format!(r#"{{"requests": [{request}]}}"#));
     broker.run_with(&["import", "q", "-"], message.as_bytes()).text();
     assert_eq!(values(&http.get(MESSAGES)), ["1", value, "1", value, value]);
+    let keyed = format!(r#"{{"key": {value}, "messages": [{message}]}}"#);
+    http.send("POST", MESSAGES, &keyed).problem(400, "`key`: expected a string or a number");
 }
 
 #[test]

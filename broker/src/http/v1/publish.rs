@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::http::HeaderMap;
-use hqueue_json::{NewMessage, Published};
+use hqueue_json::{NewMessage, Published, source_text};
 use hqueue_protocol::generated::TPublishResult;
 use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::limits::{MAX_REQUEST_BYTES, MAX_STORED_MESSAGE_BYTES};
@@ -15,7 +15,6 @@ use hqueue_protocol::values;
 use percent_encoding::percent_decode;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
 
 use super::extract::{Client, NoQuery, QueuePath, Result, invalid_field};
 use super::invalid_body::{Example, invalid_body, json_text};
@@ -232,7 +231,7 @@ struct TextOrNumber(Option<String>);
 
 impl<'de> Deserialize<'de> for TextOrNumber {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let json = <&RawValue>::deserialize(deserializer)?.get();
+        let json = source_text(deserializer)?;
         if json.starts_with(|c: char| c.is_ascii_digit() || c == '-') {
             return Ok(Self(Some(json.to_owned())));
         }
