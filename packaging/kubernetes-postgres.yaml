@@ -82,7 +82,7 @@ spec:
       containers:
         - name: broker
           # Load or build the image (docs/install.md), and push it to your registry.
-          image: hqueue:0.1.6
+          image: hqueue:0.2.0
           args:
             - broker
             - --data=/var/lib/hqueue/data

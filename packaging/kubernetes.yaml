@@ -39,7 +39,7 @@ spec:
       containers:
         - name: broker
           # Load or build the image (docs/install.md), and push it to your registry.
-          image: hqueue:0.1.6
+          image: hqueue:0.2.0
           args: [standalone, --data, /var/lib/hqueue/data, --listen, "0.0.0.0:9190", --http, "0.0.0.0:9191"]
           ports:
             - {name: thrift, containerPort: 9190}

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>hqueue</groupId>
   <artifactId>hqueue-flink</artifactId>
-  <version>0.1.6</version>
+  <version>0.2.0</version>
   <name>HQueue connector for Apache Flink</name>
   <licenses>
     <license><name>Apache-2.0</name></license>
