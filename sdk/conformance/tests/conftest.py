@@ -21,7 +21,6 @@ def pytest_addoption(parser):
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "needs(*parts): the test needs these optional parts of the protocol")
-    config.addinivalue_line("markers", "without(*parts): the test is for SDKs that omit these parts")
     config.addinivalue_line("markers", "once: the test is about the broker, so one SDK is enough")
 
 

@@ -1,4 +1,4 @@
-"""The optional parts of the protocol, and the marks that tie a test to them."""
+"""The optional parts of the protocol, and the mark that ties a test to them."""
 
 import functools
 
@@ -13,7 +13,6 @@ PARTS = frozenset(
         "exit-flush",
         "flush-per-caller",
         "listening",
-        "old-brokers",
         "pulling",
         "reordered-replies",
         "shared-limit",
@@ -32,11 +31,6 @@ def needs(*parts: str) -> pytest.MarkDecorator:
     return pytest.mark.needs(*_checked({*parts}))
 
 
-def without(*parts: str) -> pytest.MarkDecorator:
-    """Marks a test that applies only to an SDK that omits all of these parts."""
-    return pytest.mark.without(*_checked({*parts}))
-
-
 @functools.cache
 def omitted_by(language: str) -> frozenset[str]:
     path = HERE / language / "omits"
@@ -45,17 +39,10 @@ def omitted_by(language: str) -> frozenset[str]:
 
 
 def select(items: list[pytest.Item]) -> None:
-    """Applies the marks to the collected tests."""
-
-    def marked(item: pytest.Item, name: str) -> set[str]:
-        return {part for mark in item.iter_markers(name) for part in mark.args}
-
-    for item in list(items):
+    """Skips the collected tests that need a part that their SDK omits."""
+    for item in items:
         if "language" not in item.fixturenames:
             continue
-        language = item.callspec.params["language"]
-        omitted = omitted_by(language)
-        if not marked(item, "without") <= omitted:
-            items.remove(item)
-        elif missing := marked(item, "needs") & omitted:
+        needed = {part for mark in item.iter_markers("needs") for part in mark.args}
+        if missing := needed & omitted_by(item.callspec.params["language"]):
             item.add_marker(pytest.mark.skip(f"the SDK omits {', '.join(sorted(missing))}"))

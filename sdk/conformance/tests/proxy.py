@@ -1,4 +1,4 @@
-"""A plaintext proxy in front of a broker. It plays a faulty network, a port mapping or an older broker."""
+"""A plaintext proxy in front of a broker. It plays a faulty network or a port mapping."""
 
 import contextlib
 import re
@@ -7,12 +7,6 @@ import threading
 from collections.abc import Callable
 
 CALL_HEADER = b"\x80\x01\x00\x01"
-WORKER_ID = b"\x0b\x00\x0e\x00\x00\x00"
-TASKS = b"\x0f\x00\x12\x0c"
-MAIN_WORKER_ID = b"\x0b\x00\x14\x00\x00\x00"
-SLOTS = b"\x08\x00\x15\x00\x00"
-KNOWS_TASKS = b"\x02\x00\x08\x01"
-ATTACH_REPLY = b"\x80\x01\x00\x02\x00\x00\x00\x06attach"
 PUT_REPLY = re.compile(rb"\x80\x01\x00\x02\x00\x00\x00.publish")
 DETACH = b"\x02\x00\x02\x01\x00"
 """The end of a frame that has `detach` and no later field."""
@@ -37,19 +31,8 @@ def replace_strings(frame: bytes, replacements: dict[str, str]) -> bytes:
     return frame
 
 
-def hide_field(frame: bytes, start: bytes) -> bytes:
-    """Gives the field that starts with these bytes an id that no reader knows."""
-    return frame.replace(start, start[:1] + b"\x7f" + start[2:])
-
-
 class Proxy:
-    def __init__(self, target: str, hides_workers: bool = False, hides_tasks: bool = False) -> None:
-        self.hides_workers = hides_workers
-        """Plays a broker that does not know the worker protocol."""
-        self.hides_tasks = hides_tasks
-        """Plays a broker that ignores a worker's list of tasks."""
-        self.hides_slots = False
-        """Plays a broker that gives a worker at most 256 slots."""
+    def __init__(self, target: str) -> None:
         self.target = target
         """The address to which new connections lead."""
         self.drops_replies = False
@@ -109,8 +92,6 @@ class Proxy:
                     self.on_reply()
                     if PUT_REPLY.match(frame):
                         self.on_put_reply()
-                    if self.hides_tasks and ATTACH_REPLY in frame:
-                        frame = hide_field(frame, KNOWS_TASKS)
                 elif method := method_of(frame):
                     self.calls.append((target, method))
                     if method.startswith("publish"):
@@ -118,12 +99,6 @@ class Proxy:
                     if method == "attach":
                         # The name is followed by a sequence id of four bytes.
                         self.attaches.append(frame.partition(b"attach")[2][4:])
-                    if self.hides_workers:
-                        frame = hide_field(frame, WORKER_ID)
-                    if self.hides_slots and method == "attach":
-                        frame = hide_field(frame, SLOTS)
-                    if self.hides_tasks and method == "attach":
-                        frame = hide_field(hide_field(frame, TASKS), MAIN_WORKER_ID)
                     if self.lose_reply_to and self.lose_reply_to in frame:
                         self.lose_reply_to = None
                         self._losing.add(sink)

@@ -19,6 +19,8 @@ TIMESTAMP = 1_700_000_000_000
 FAILED, BUSY, REJECTED = 1, 2, 3
 HEARTBEAT_MS = 120_000
 """This is longer than a test, so no stall looks like a freeze, and no heartbeat flushes a result that should have left by itself."""
+CHANNELS = 16
+"""More than any test opens on one connection."""
 REPLY = b"\x80\x01\x00\x02"
 EXCEPTION = b"\x80\x01\x00\x03"
 UNKNOWN_METHOD = record((1, STRING, "unknown method"), (2, I32, 1))
@@ -64,12 +66,22 @@ def _message(partition: int, sequence: int, value: str) -> bytes:
     )
 
 
+class Channel(NamedTuple):
+    """A channel of a shared connection, or the whole connection if `number` is empty."""
+
+    connection: socket.socket
+    number: bytes
+
+    def send(self, frame: bytes) -> None:
+        self.connection.sendall(with_length(self.number + frame))
+
+
 class Stream:
-    def __init__(self, connection: socket.socket, registration: Fields) -> None:
+    def __init__(self, channel: Channel, registration: Fields) -> None:
         self.finished: list[Fields] = registration.get(idl.REGISTRATION_FINISHED, [])
         self.running: list[Fields] = registration.get(idl.REGISTRATION_RUNNING, [])
         self.frames: list[Fields] = []
-        self._connection = connection
+        self._channel = channel
         self._last_push = 0
 
     def push(
@@ -88,14 +100,14 @@ class Stream:
             (idl.PUSH_EPOCH, I64, epoch),
             (idl.PUSH_MAY_HAVE_RUN, BOOL, may_have_run),
         )
-        self._connection.sendall(with_length(record((idl.BROKER_FRAME_PUSHES, LIST, (STRUCT, [push])))))
+        self._channel.send(record((idl.BROKER_FRAME_PUSHES, LIST, (STRUCT, [push]))))
         return self._last_push
 
     def cancel(self, push: int) -> None:
-        self._connection.sendall(with_length(record((idl.BROKER_FRAME_CANCELLED, LIST, (I64, [push])))))
+        self._channel.send(record((idl.BROKER_FRAME_CANCELLED, LIST, (I64, [push]))))
 
     def move(self, push: int) -> None:
-        self._connection.sendall(with_length(record((idl.BROKER_FRAME_MOVED, LIST, (I64, [push])))))
+        self._channel.send(record((idl.BROKER_FRAME_MOVED, LIST, (I64, [push]))))
 
     def results(self, push: int, until_kept: int = 0) -> list[Result]:
         """Waits until the worker keeps at most this many messages of a push, and returns the results so far."""
@@ -132,7 +144,7 @@ class Stream:
 
     def end(self) -> None:
         """The socket stays open for reading, so that a late frame causes no reset."""
-        self._connection.shutdown(socket.SHUT_WR)
+        self._channel.connection.shutdown(socket.SHUT_WR)
 
     def _deliver(self, values: dict[int, str], has_begun: Callable[[], bool], fields: dict[str, int | None]) -> int:
         """Returns the id of a push that the worker has begun or answered.
@@ -189,28 +201,35 @@ class ScriptedBroker:
                 threading.Thread(target=self._serve, args=(connection,), daemon=True).start()
 
     def _serve(self, connection: socket.socket) -> None:
-        stream = None
+        streams: dict[Channel, Stream] = {}
+        number_bytes = 0
         with contextlib.suppress(OSError), connection, connection.makefile("rb") as reader:
-            while (size := int.from_bytes(reader.read(4), "big")) and len(frame := reader.read(size)) == size:
-                if stream is not None:
-                    stream.frames.append(decode(io.BytesIO(frame)))
+            while (size := int.from_bytes(reader.read(4), "big")) and len(data := reader.read(size)) == size:
+                channel, frame = Channel(connection, data[:number_bytes]), data[number_bytes:]
+                if not frame:
+                    channel.send(b"")
+                elif channel in streams:
+                    streams[channel].frames.append(decode(io.BytesIO(frame)))
                 elif self.is_down and method_of(frame) == "attach":
                     self._refusals += 1
                     return
-                elif stream := self._answer(connection, frame):
+                elif stream := self._answer(channel, frame):
+                    streams[channel] = stream
                     self._streams.append(stream)
+                elif method_of(frame) == "openChannels":
+                    number_bytes = 4
 
-    def _answer(self, connection: socket.socket, call: bytes) -> Stream | None:
+    def _answer(self, channel: Channel, call: bytes) -> Stream | None:
         method = method_of(call) or ""
         # A call starts with its kind, the length and name of its method, and a sequence id.
         header_end = 12 + len(method)
         reply = self._replies().get(method)
         kind = REPLY if reply else EXCEPTION
-        connection.sendall(with_length(kind + call[4:header_end] + (reply or UNKNOWN_METHOD)))
+        channel.send(kind + call[4:header_end] + (reply or UNKNOWN_METHOD))
         if method != "attach":
             return None
         arguments = decode(io.BytesIO(call[header_end:]))
-        return Stream(connection, arguments[idl.ATTACH_ARGS_REGISTRATION])
+        return Stream(channel, arguments[idl.ATTACH_ARGS_REGISTRATION])
 
     def _replies(self) -> dict[str, bytes]:
         identity = record(
@@ -224,4 +243,9 @@ class ScriptedBroker:
             (idl.ATTACHED_HEARTBEAT_MS, I32, HEARTBEAT_MS),
             (idl.ATTACHED_WORKER, BOOL, True),
         )
-        return {"ping": record(), "identify": record((0, STRUCT, identity)), "attach": record((0, STRUCT, attached))}
+        return {
+            "ping": record(),
+            "identify": record((0, STRUCT, identity)),
+            "openChannels": record((0, I32, CHANNELS)),
+            "attach": record((0, STRUCT, attached)),
+        }

@@ -70,8 +70,8 @@ class Service(Adapter):
 Serve = Callable[..., Service]
 
 
-def wait_for_workers(broker: Broker, count: int = 1) -> None:
-    wait("the workers", lambda: [len(each["endpoints"]) for each in broker.rows("status", "q")[0]["subscriptions"]] == [count])
+def wait_for_worker(broker: Broker) -> None:
+    wait("the worker", lambda: [len(each["endpoints"]) for each in broker.rows("status", "q")[0]["subscriptions"]] == [1])
 
 
 def dead_letters(broker: Broker) -> list[dict[str, Any]]:

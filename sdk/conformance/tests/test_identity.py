@@ -9,7 +9,7 @@ from parts import needs
 from proxy import Proxy
 from support import Broker, Join, Load, Own, Start, wait
 
-CHECKS = {"identify", "describeQueue"}
+CHECKS = {"identify"}
 PUTS = {"publish", "publishMany"}
 
 
@@ -37,19 +37,6 @@ def network(join: Join, own: Own) -> Network:
     return Network(join, own)
 
 
-@pytest.fixture(
-    params=[
-        pytest.param(None, id="current"),
-        pytest.param("configured", id="old-configured", marks=needs("old-brokers")),
-        pytest.param("learned", id="old-learned", marks=needs("old-brokers")),
-    ]
-)
-def any_version(request: pytest.FixtureRequest, network: Network) -> None:
-    """Also runs the test with a broker that lacks `identify` at either address."""
-    if request.param:
-        getattr(network, request.param).hide("identify")
-
-
 @pytest.fixture
 def foreign(broker: Broker) -> Broker:
     """Another installation, which has a queue of the same name."""
@@ -73,7 +60,6 @@ def produce_until_called(load: Load, proxy: Proxy, methods: set[str]) -> None:
         produce(load)
 
 
-@pytest.mark.usefixtures("any_version")
 @needs("direct-puts")
 def test_a_producer_checks_every_connection_to_an_owner(network: Network, foreign: Broker, start: Start) -> None:
     load = Load(start(network.configured.url, "produce", "q"))
@@ -85,9 +71,8 @@ def test_a_producer_checks_every_connection_to_an_owner(network: Network, foreig
     load.check_stored(network.first)
 
 
-@needs("direct-puts", "old-brokers")
-def test_a_refusal_from_another_installation_fails_no_message(network: Network, broker: Broker, start: Start) -> None:
-    network.learned.hide("identify")
+@needs("direct-puts")
+def test_another_installation_without_the_queue_fails_no_message(network: Network, broker: Broker, start: Start) -> None:
     network.learned.redirect(broker.address)
     load = Load(start(network.configured.url, "produce", "q"))
     produce_until_called(load, network.learned, CHECKS | PUTS)
@@ -95,7 +80,6 @@ def test_a_refusal_from_another_installation_fails_no_message(network: Network, 
     load.check_stored(network.first)
 
 
-@pytest.mark.usefixtures("any_version")
 def test_a_consumer_checks_every_connection_to_an_owner(network: Network, foreign: Broker, launch: Launch) -> None:
     foreign.put("foreign")
     app = launch(network.configured.url)

@@ -95,17 +95,9 @@ def test_the_status_passes_on_what_the_broker_knows(broker: Broker, serve: Serve
     assert web.call(f"status {ABSENT}")[0] == "unknown"
 
 
-def test_a_long_error_keeps_its_start(broker: Broker, serve: Serve) -> None:
-    """Programs select dead letters by any text in their first 1,024 bytes."""
-    service = serve(broker.url, "mail").work()
-    reach(service, enqueue(service, f"mail {'x' * 900}CODE{'y' * 2000}/reject"), "dead")
-    [letter] = wait("the dead letter", lambda: broker.rows("dlq", "list", "q", "tasks"))
-    assert "xCODEy" in letter["last_error"]
-
-
-def test_with_details_a_long_error_keeps_both_ends(broker: Broker, serve: Serve) -> None:
+def test_a_long_error_keeps_both_ends(broker: Broker, serve: Serve) -> None:
     """Database libraries print the query first and the cause last."""
-    service = serve(broker.url, f"mail,retry-min={HOUR}", HQUEUE_ERROR_DETAILS=1).work()
+    service = serve(broker.url, f"mail,retry-min={HOUR}").work()
     text = f"query{'€' * 1000}cause"
     failed = reach(service, enqueue(service, f"mail {text}/fail"), "retrying").error
     rejected = reach(service, enqueue(service, f"mail {text}/reject"), "dead").error
@@ -145,9 +137,13 @@ def test_a_status_call_creates_nothing_and_retries_only_what_can_succeed(broker:
     proxy.lose_reply_to = b"getJobStatus"
     assert web.call(f"status {job_id}")[0] == "scheduled"
     assert proxy.lose_reply_to is None
-    proxy.hide("getJobStatus")
-    proxy.calls.clear()
-    assert web.attempt(f"status {job_id}") == ["raise", "CLIENT"]
-    assert [method for _, method in proxy.calls].count("getJobStatus") == 1
     assert web.finish().logged("invalid job id")
-    assert web.logged("too old")
+
+
+def test_a_method_that_the_broker_lacks_fails_at_once_as_unsupported(broker: Broker, serve: Serve, proxy: Proxy) -> None:
+    broker.create_queue("q")
+    proxy.hide("getJobStatus")
+    web = serve(proxy.url, "mail")
+    assert web.attempt(f"status {ABSENT}") == ["raise", "CLIENT"]
+    assert [method for _, method in proxy.calls].count("getJobStatus") == 1
+    assert web.finish().logged("too old")

@@ -99,24 +99,6 @@ def test_sigterm_drains_all_subscribers_together_and_starts_no_further_message(b
         assert subscription["lag_messages"] == len(unfinished)
 
 
-@needs("shared-limit", "old-brokers")
-def test_waiting_for_a_thread_costs_no_attempt_with_an_older_broker(broker: Broker, launch: Launch, own: Own) -> None:
-    app = launch(own(Proxy(broker.address, hides_workers=True)).url, 1)
-    for queue in ("slow", "q"):
-        broker.create_queue(queue)
-    broker.add_subscriber("--call-timeout", "2s", "--max-attempts", "1")
-    app.call("subscribe slow other")
-    app.call("subscribe q s")
-    broker.run("put", "slow", "--topic", "t", "long/sleep5000")
-    app.wait_for("begin")
-    broker.put("waiting")
-    broker.wait_until_consumed()
-    assert broker.rows("dlq", "list", "q", "s") == []
-    app.wait_for("done", "waiting")
-    assert [(words[0], words[4]) for words in app.said("begin")] == [("long/sleep5000", "1"), ("waiting", "1")]
-    assert most_at_once(app) == 1
-
-
 @needs("shared-limit")
 def test_a_backlog_does_not_starve_another_subscriber(broker: Broker, launch: Launch) -> None:
     broker.create_queue("q", 4)

@@ -1,9 +1,7 @@
 import signal
 
 import pytest
-from parts import needs, without
-from proxy import Proxy
-from support import Broker, Own, Start, wait
+from support import wait
 
 
 def attempts(listener):
@@ -38,28 +36,6 @@ def test_status_shows_the_reason_of_a_failure(broker, start, listen):
     wait("the reason", lambda: "failed größe" in (broker.subscription()["last_error"] or ""))
     assert listener.finish().values("done") == ["a"]
     assert broker.subscription()["lag_messages"] == 2
-
-
-@needs("old-brokers")
-def test_a_listener_slower_than_the_call_timeout_of_an_older_broker_runs_once(broker, start, listen, own):
-    broker.create_queue("q")
-    broker.add_subscriber("--call-timeout", "1s")
-    listener = start(own(Proxy(broker.address, hides_workers=True)).url, listen, "q", "s", 4)
-    listener.wait_for("ready")
-    values = ["a", "b/sleep2500", "c"]
-    broker.put(*values)
-    broker.wait_until_consumed()
-    events = [line[:2] for line in listener.finish().lines if line[0] in ("begin", "done")]
-    assert events == [[event, value] for value in values for event in ("begin", "done")]
-    assert broker.rows("dlq", "list", "q", "s") == []
-
-
-@without("old-brokers")
-def test_subscribing_fails_if_the_broker_is_too_old(broker: Broker, start: Start, own: Own) -> None:
-    broker.create_queue("q")
-    broker.put("waiting")
-    listener = start(own(Proxy(broker.address, hides_workers=True)).url, "listen", "q", "s", 1)
-    assert listener.finish(status=1).lines == [["fatal", "CLIENT"]]
 
 
 @pytest.mark.parametrize(("ordering", "partitions", "flag"), [("partition", 4, "--partition"), ("key", 1, "--key")])

@@ -63,10 +63,7 @@ def test_delayed_jobs_of_one_key_share_a_call(broker: Broker, serve: Serve, prox
     assert count_delayed(broker) == COUNT
 
 
-@pytest.mark.parametrize("is_old", [False, True], ids=["new-broker", "old-broker"])
-def test_the_jobs_of_a_name_take_effect_in_order(broker: Broker, serve: Serve, proxy: Proxy, is_old: bool) -> None:
-    if is_old:
-        proxy.hide("publishNamedMany")
+def test_the_jobs_of_a_name_take_effect_in_order(broker: Broker, serve: Serve, proxy: Proxy) -> None:
     later = [f"report a name=n0 delay={HOUR}", "mail plain", f"report b name=n1 delay={HOUR} if-pending=keep", f"report c name=s every={HOUR}"]
     web = serve(proxy.url, "mail", "report")
     assert web.many(reminders() + later) == ["return", str(COUNT + 4)]

@@ -1,13 +1,12 @@
-"""What becomes of a job that fails or is late, also on a broker that ignores the worker's list of tasks."""
+"""What becomes of a job that fails or is late."""
 
 import contextlib
 import os
 from collections import Counter
 from pathlib import Path
 
-from proxy import Proxy
 from service import HOUR, QUICK, Serve, dead_letters
-from support import Broker, Own, wait
+from support import Broker, wait
 
 
 def test_only_a_final_failure_is_an_error(broker: Broker, serve: Serve) -> None:
@@ -95,7 +94,6 @@ def test_expired_jobs_and_missed_occurrences_are_skipped(broker: Broker, serve: 
         skipped = stored().total() - len(worker.said("begin"))
     wait("the count", lambda: broker.subscription().get("total_skipped") == skipped)
     assert f"task policies: {skipped}\n" in broker.run("status", "q")
-    assert worker.logged("ignores") == []
     assert worker.logged("ERROR") == []
 
 
@@ -130,36 +128,3 @@ def test_the_sdk_refuses_an_invalid_task(broker: Broker, serve: Serve) -> None:
         with contextlib.suppress(BrokenPipeError):
             os.write(worker.process.stdin.fileno(), b"work 1\n")
         worker.wait_for("fatal", "CLIENT")
-
-
-def test_the_sdk_stands_in_for_a_broker_that_ignores_the_list(broker: Broker, serve: Serve, own: Own) -> None:
-    broker.create_queue("q")
-    proxy = own(Proxy(broker.address, hides_tasks=True))
-    proxy.in_replies[broker.address] = proxy.address
-    worker = serve(proxy.url, "limited,attempts=2", "stale,expires=1", "sms,enqueue-only")
-    worker.enqueue("limited a/fail/busy1/fail", "stale b")
-    worker.work(*QUICK).wait_for("done", "b")
-    [letter] = dead_letters(broker)
-    assert letter["last_error"].startswith("rejected")
-    assert "failed a" in letter["last_error"]
-    proxy.cut()
-    worker.enqueue("sms c")
-    # The first push may still go to the connection that was cut, and fail.
-    attempts = ("attempts", "q", "tasks", "--topic", "sms")
-    reasons = wait("the deferral", lambda: {row["error"] for row in broker.rows(*attempts) if row["outcome"] == "busy"})
-    assert reasons == {"unknown task sms"}
-    worker.finish()
-    assert (worker.attempts("a"), worker.attempts("c")) == ([1, 2, 2], [])
-    assert len(worker.logged("ERROR", "limited")) == len(worker.logged("ignores")) == 1
-
-
-def test_a_broker_that_ignores_the_list_gets_no_run_after_a_last_timeout(broker: Broker, serve: Serve, own: Own) -> None:
-    broker.create_queue("q")
-    proxy = own(Proxy(broker.address, hides_tasks=True))
-    proxy.in_replies[broker.address] = proxy.address
-    worker = serve(proxy.url, "limited,attempts=1").work(*QUICK)
-    worker.enqueue("limited a/until1")
-    worker.wait_for("begin")
-    broker.run("set_subscriber", "q", "tasks", "--max-run-time", "1s")
-    assert len(dead_letters(broker)) == 1
-    assert worker.finish().attempts("a") == [1]

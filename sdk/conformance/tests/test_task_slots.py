@@ -7,7 +7,7 @@ from pathlib import Path
 
 from hqueue_sdk import _fields as idl
 from proxy import Proxy
-from service import Serve, dead_letters, wait_for_workers
+from service import Serve
 from support import Broker, most_at_once, wait
 from wire import Fields, decode
 
@@ -88,17 +88,6 @@ def test_a_warning_about_the_registration_is_logged_once(broker: Broker, serve: 
     worker.enqueue("mail a", "export b")
     worker.wait_for("done", "a", "b")
     assert len(worker.finish().logged("max-attempts")) == 1
-
-
-def test_a_broker_that_ignores_the_list_gets_one_attachment(broker: Broker, proxy: Proxy, serve: Serve) -> None:
-    proxy.hides_tasks = True
-    worker = serve(proxy.url, "mail", "export,slots=1")
-    worker.enqueue("mail a", "export b", "export c")
-    worker.work("max-attempts=1").wait_for("done", "a", "b", "c")
-    assert dead_letters(broker) == []
-    wait_for_workers(broker, 1)
-    assert "unknown task" not in broker.run("attempts", "q", "tasks")
-    assert len(worker.finish().logged("ignores", "slots")) == 1
 
 
 def test_the_sdk_refuses_too_many_slots(broker: Broker, serve: Serve) -> None:

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from service import Serve, dead_letters, wait_for_workers
+from service import Serve, dead_letters, wait_for_worker
 from support import Broker, frozen, wait
 
 
@@ -65,7 +65,7 @@ def test_a_job_waits_for_a_worker_that_has_its_task(broker: Broker, serve: Serve
 def test_a_paused_task_waits_while_the_others_run(broker: Broker, serve: Serve) -> None:
     broker.create_queue("q")
     worker = serve(broker.url, "mail", "report").work()
-    wait_for_workers(broker)
+    wait_for_worker(broker)
     broker.run("pause", "q", "tasks", "--topic", "mail")
     broker.kill()
     broker.start()
