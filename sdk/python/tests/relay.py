@@ -1,4 +1,4 @@
-"""A proxy that records the calls on each connection, and can hold replies back, refuse calls or play an older broker."""
+"""A proxy that records the calls on each connection, and can hold replies back, refuse calls or hide methods."""
 
 import contextlib
 import socket
@@ -29,7 +29,6 @@ def refusal(method: str, sequence_id: bytes, code: int, reason: int) -> bytes:
 class Relay:
     def __init__(self, address: str) -> None:
         self.pipes: list[Pipe] = []
-        self.is_old = False
         self.hidden: set[str] = set()
         """The broker does not know these methods."""
         self.refusals: list[tuple[int, int]] = []
@@ -103,7 +102,7 @@ class Pipe:
             if self._relay.refusals:
                 self.client.sendall(sized(refusal(*call, *self._relay.refusals.pop(0))))
                 return
-            if method in self._relay.hidden or (self._relay.is_old and method in SHARING):
+            if method in self._relay.hidden:
                 frame = frame.replace(sized(method.encode()), sized(b"unknown"))
         self._broker.sendall(sized(frame))
 

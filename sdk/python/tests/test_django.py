@@ -196,9 +196,10 @@ def test_invalid_schedules_are_refused(schedule):
         Settings.read("default", {"schedules": {"shop.tasks.write": schedule}})
 
 
-def test_arguments_cannot_be_both_by_name_and_by_position() -> None:
-    with pytest.raises(ImproperlyConfigured, match="only one of"):
-        Settings.read("default", {"arguments_by_name": True, "arguments_by_position": True})
+@pytest.mark.parametrize("option", ["arguments_by_name", "arguments_by_position", "uuid_ids"])
+def test_an_unknown_option_is_refused(option: str) -> None:
+    with pytest.raises(ImproperlyConfigured, match=f"unknown option '{option}'"):
+        Settings.read("default", {option: False})
 
 
 def test_an_older_backport_is_refused():

@@ -10,14 +10,12 @@ from pathlib import Path
 import pytest
 from helpers import TIMEOUT, wait
 
-from hqueue_sdk.testing import Broker
-
 SETTINGS = """
 import os, signal, socket, sys
 
 INSTALLED_APPS = ["django_tasks", "hqueue_sdk.django"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
-TASKS = {"default": {"BACKEND": "hqueue_sdk.django.backend.HQueueBackend", "OPTIONS": {"imports": ["shop"], "uuid_ids": True}}}
+TASKS = {"default": {"BACKEND": "hqueue_sdk.django.backend.HQueueBackend", "OPTIONS": {"imports": ["shop"]}}}
 os.chdir("data")
 sys.path.insert(0, os.getcwd())
 if "hqueue_worker" in sys.argv:
@@ -70,7 +68,7 @@ def test_settings_may_open_a_port_change_the_directory_and_handle_signals(hqueue
             worker.send_signal(signal.SIGHUP)
             wait((data / "signal-1").exists)
             result_id = subprocess.check_output([sys.executable, "-c", VIEW], cwd=tmp_path, env=environment, text=True).strip()
-            wait((data / uuid.UUID(result_id).hex).exists)
+            wait((data / result_id).exists)
             worker.terminate()
             assert worker.wait(TIMEOUT) == 0
         finally:
@@ -91,17 +89,3 @@ def test_in_process_loads_the_application_once(hqueue_broker, tmp_path):
         finally:
             worker.terminate()
     assert worker.returncode == 0
-
-
-def test_an_option_keeps_positional_arguments_in_the_result(hqueue_broker: Broker, tmp_path: Path) -> None:
-    (tmp_path / "settings.py").write_text(SETTINGS.partition("os.chdir")[0] + "TASKS['default']['OPTIONS']['arguments_by_position'] = True")
-    (tmp_path / "shop.py").write_text(SHOP)
-    environment = os.environ | {"DJANGO_SETTINGS_MODULE": "settings"}
-    view = "import django; django.setup(); import shop; print(shop.mail.enqueue('ann').id)"
-    result = tmp_path / subprocess.check_output([sys.executable, "-c", view], cwd=tmp_path, env=environment, text=True).strip()
-    with subprocess.Popen([sys.executable, "-m", "django", "hqueue_worker"], cwd=tmp_path, env=environment) as worker:
-        try:
-            wait(result.exists)
-        finally:
-            worker.terminate()
-    assert result.read_text() == "['ann'] {}"

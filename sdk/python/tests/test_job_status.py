@@ -1,7 +1,10 @@
 """What is particular to Python about job ids and their status. sdk/conformance has the rules that all SDKs share."""
 
 import asyncio
+import copy
+import dataclasses
 import json
+import pickle
 from datetime import datetime, timezone
 from typing import Any
 
@@ -15,12 +18,24 @@ from hqueue_sdk.testing import Broker
 def mail() -> None: ...
 
 
-def test_the_id_does_not_change_the_shape_of_a_receipt_or_a_message() -> None:
-    receipt = Receipt(3, MessageId(1700000000000, 12))
-    assert receipt.job_id == "3-1700000000000-12"
-    assert json.dumps(receipt) == "[3, [1700000000000, 12], false, null]"
-    assert Receipt(**receipt._asdict()) == receipt
-    assert repr(receipt).endswith("sequence=12), duplicate=False, handle=None, job_id='3-1700000000000-12')")
+@pytest.mark.parametrize(
+    ("receipt", "job_id"),
+    [
+        (Receipt(3, MessageId(1700000000000, 12)), "3-1700000000000-12"),
+        (Receipt(3, None, handle="0a1b", replaced=True), "0a1b"),
+        (Receipt(-1, None), None),
+    ],
+)
+def test_a_copied_or_serialised_receipt_keeps_its_job_id(receipt: Receipt, job_id: str | None) -> None:
+    fields = dataclasses.asdict(receipt)
+    for each in (pickle.loads(pickle.dumps(receipt)), copy.copy(receipt), copy.deepcopy(receipt), Receipt(**fields)):
+        assert (each, hash(each), each.job_id) == (receipt, hash(receipt), job_id)
+    assert dataclasses.replace(receipt, duplicate=True).job_id == job_id
+    assert json.loads(json.dumps(fields))["job_id"] == job_id
+    assert f"job_id={job_id!r}" in repr(receipt)
+
+
+def test_a_message_derives_its_job_id_unless_a_test_assigns_one() -> None:
     message = Message("t", "v")
     before = dict(vars(message))
     assert message.job_id == "0-0-0"

@@ -25,8 +25,8 @@ def test_names_replace_keep_and_cancel(broker, client, queue):
     second = queue.put("t", "second", key="a", name="n", deliver_at=datetime.now(timezone.utc) + timedelta(hours=2))
     kept = queue.put("t", "third", key="a", name="n", delay=1, if_pending="keep")
     assert [(each.replaced, each.duplicate) for each in (first, second, kept)] == [(False, False), (True, False), (False, True)]
-    partition, message_id, duplicate, handle = second
-    assert second == Receipt(partition, message_id, duplicate, kept.handle)
+    handle = kept.handle
+    assert second == Receipt(first.partition, None, handle=handle, replaced=True)
     assert pickle.loads(pickle.dumps(second)).replaced
     assert [queue.cancel(first.handle), queue.cancel(name="n"), queue.cancel(handle)] == [False, False, True]
     for arguments in ({"handle": handle}, {"name": "n"}):
@@ -83,7 +83,7 @@ def test_options_that_would_be_dropped_are_refused_before_a_call():
         queue.explain(0, None)
 
 
-def test_only_certain_failures_are_retried_and_an_older_broker_gets_no_put(broker):
+def test_only_certain_failures_are_retried_and_an_unknown_method_stores_nothing(broker):
     with contextlib.closing(Relay(broker.address)) as relay, hqueue_sdk.connect(relay.address) as client:
         queue = client.queue("q")
         for call in (lambda: queue.put("t", "v", name="n", delay=3600), lambda: queue.cancel(name="n")):

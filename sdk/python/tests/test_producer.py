@@ -15,7 +15,8 @@ def test_many_large_batches_keep_their_order_and_receipts(queue):
     with queue.producer() as producer:
         deliveries = [producer.send("t", f"{n:2000}", key=str(n % 7), headers={"n": str(n)}) for n in range(6000)]
     stored = {(message.partition, message.id): message for message in queue.scan()}
-    assert [int(stored[delivery.result()[:2]].headers["n"]) for delivery in deliveries] == list(range(6000))
+    receipts = [delivery.result() for delivery in deliveries]
+    assert [int(stored[receipt.partition, receipt.id].headers["n"]) for receipt in receipts] == list(range(6000))
     for key in map(str, range(7)):
         assert [int(message.value) for message in stored.values() if message.key == key] == list(range(int(key), 6000, 7))
 

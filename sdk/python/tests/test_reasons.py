@@ -1,18 +1,14 @@
-"""With HQUEUE_ERROR_DETAILS, the text of a failure has the error's inner errors."""
+"""The text of a failure has the error's inner errors."""
 
 import builtins
 import itertools
+import re
 from concurrent.futures.process import _RemoteTraceback
 
 import pytest
 from helpers import add_subscriber, wait
 
 from hqueue_sdk import FailedAt, Reject, _reason
-
-
-@pytest.fixture(autouse=True)
-def details(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("HQUEUE_ERROR_DETAILS", "1")
 
 
 def chain(*errors):
@@ -49,15 +45,14 @@ def test_causes_follow_unless_they_are_quoted(errors, reason):
 
 
 @pytest.mark.parametrize(("outer", "expected"), [(RuntimeError, "RuntimeError: declined"), (Reject, "rejected: declined")])
-def test_by_default_the_reason_is_the_errors_own_text(broker, queue, monkeypatch: pytest.MonkeyPatch, outer, expected: str) -> None:
+def test_the_cause_follows_the_errors_own_text(broker, queue, outer, expected: str) -> None:
     def fail(_message):
-        raise outer("declined") from OSError("secret")
+        raise outer("declined") from OSError("refused")
 
-    monkeypatch.delenv("HQUEUE_ERROR_DETAILS")
     add_subscriber(broker)
     job_id = queue.put("t", "v").job_id
     with queue.subscribe("s", fail):
-        assert error_of(queue, job_id) == expected
+        assert error_of(queue, job_id) == f"{expected}; caused by: OSError: refused"
 
 
 def test_a_cycle_and_a_long_chain_end():
@@ -93,4 +88,17 @@ def test_the_cause_of_a_failed_batch_follows_its_error(broker, queue):
     add_subscriber(broker)
     job_id = queue.put("t", "v").job_id
     with queue.subscribe_batch("s", fail):
-        assert error_of(queue, job_id) == "rejected: caused by: OSError: refused"
+        assert error_of(queue, job_id) == "rejected: Reject; caused by: OSError: refused"
+
+
+def test_a_rejection_without_text_stays_empty_unless_it_has_a_cause():
+    """The broker hides a cause only if the whole marker precedes it."""
+    bare = Reject()
+    assert _reason.of_rejection(bare, chain(FailedAt(0, bare), bare)) == ""
+    assert _reason.of_rejection(chain(Reject(), OSError("secret"))) == "Reject; caused by: OSError: secret"
+
+
+def test_a_marker_precedes_every_cause_at_any_length():
+    for length in range(200):
+        reason = _reason.shortened(_reason.of(chain(OSError("x" * length), OSError("#" * 100))), 128)
+        assert "#" not in re.split("; caused by: |…", reason)[0]

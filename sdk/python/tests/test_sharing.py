@@ -108,9 +108,8 @@ def test_a_failed_attach_retires_the_connection_unless_the_queue_is_missing(clie
     assert service.subscribers[1].last_error is None
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_replies_overtake_that_of_a_stalled_queue(client: Client, relay: Relay, is_old: bool) -> None:
-    relay.is_old, relay.stalled = is_old, b"stalled"
+def test_replies_overtake_that_of_a_stalled_queue(client: Client, relay: Relay) -> None:
+    relay.stalled = b"stalled"
     service = Service(client)
     stalled = service.producers[0].send("t", "stalled")
     wait(lambda: relay.held)
@@ -118,8 +117,7 @@ def test_replies_overtake_that_of_a_stalled_queue(client: Client, relay: Relay, 
     assert not stalled.done()
     relay.resume()
     assert [stalled.result(TIMEOUT).id] == [message.id for message in service.queues[0].scan()]
-    assert (len(relay.carrying("publishMany")) > 1) == is_old
-    assert len(relay.carrying("attach")) == (5 if is_old else 1)
+    assert len(relay.carrying("publishMany")) == len(relay.carrying("attach")) == 1
     assert len(relay.carrying("reorderReplies")) == len(relay.carrying("openChannels")) == 1
 
 

@@ -57,19 +57,19 @@ def test_threads_share_a_batch_that_one_of_them_sends(relay, queue, monkeypatch)
         wait(lambda: len(batches._waiting) == 8)
         relay.resume()
     jobs = stored(queue)
-    assert [jobs[receipt[:2]] for receipt in receipts] == list(range(8))
+    assert [jobs[receipt.partition, receipt.id] for receipt in receipts] == list(range(8))
     assert sum(pipe.methods.count("publish") for pipe in relay.pipes) == 3
     with monkeypatch.context() as patch:
         patch.delattr("hqueue_sdk._decode.reply")
         receipt = note.enqueue("alone")
-    assert stored(queue)[receipt[:2]] == "alone"
+    assert stored(queue)[receipt.partition, receipt.id] == "alone"
 
 
 def test_coroutines_share_a_batch_and_need_no_executor(relay, queue, monkeypatch):
     monkeypatch.delattr("asyncio.BaseEventLoop.run_in_executor")
     tasks, note = define(Client(relay.address))
     receipts = together(*map(note.aenqueue, range(50)))
-    assert stored(queue) == {receipt[:2]: n for n, receipt in enumerate(receipts)}
+    assert stored(queue) == {(receipt.partition, receipt.id): n for n, receipt in enumerate(receipts)}
     assert sum(pipe.methods.count("publish") for pipe in relay.pipes) == 1
     together(note.using(name="later", delay=3600).aenqueue(0))
     assert together(tasks.acancel("later")) == [True]
@@ -81,13 +81,6 @@ def test_a_job_that_the_broker_refuses_fails_alone(client, queue):
     results = together(note.aenqueue(0), crowded.aenqueue(1), note.aenqueue(2), note.aenqueue("x" * 5_000_000), note.aenqueue(4))
     assert sorted(stored(queue).values()) == [0, 2, 4]
     assert [(error.code, error.maybe_stored) for error in results[1::2]] == [(ErrorCode.TOO_LARGE, False)] * 2
-
-
-def test_a_broker_without_publish_many_gets_one_request_at_a_time(relay, queue):
-    relay.hidden = {"publishMany"}
-    _, note = define(Client(relay.address))
-    together(*(note.using(key=str(n)).aenqueue(n) for n in range(8)))
-    assert sorted(stored(queue).values()) == list(range(8))
 
 
 def test_a_cancelled_enqueue_is_not_sent_later(relay, queue):
@@ -119,7 +112,7 @@ def test_a_job_that_is_cancelled_behind_a_call_leaves_its_batch(relay, queue):
     tasks, note = define(Client(relay.address))
     enqueue = note.using(key="k").aenqueue
     relay.stalled = b"held"
-    places = [receipt[:2] for receipt in asyncio.run(main())]
+    places = [(receipt.partition, receipt.id) for receipt in asyncio.run(main())]
     assert list(stored(queue).items()) == list(zip(places, ["held", 0, 2], strict=True))
 
 
@@ -159,7 +152,7 @@ def test_a_task_of_the_publisher_that_dies_fails_its_jobs(client, queue, monkeyp
             note.enqueue("first")
     assert raised.value.maybe_stored == bool(stored(queue))
     receipt = note.enqueue("second")
-    assert stored(queue)[receipt[:2]] == "second"
+    assert stored(queue)[receipt.partition, receipt.id] == "second"
 
 
 def test_jobs_without_a_key_pass_over_an_owner_while_its_reply_is_late(relay, queue):

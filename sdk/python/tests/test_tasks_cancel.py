@@ -101,7 +101,7 @@ def test_the_broker_refuses_a_malformed_id(client: Client) -> None:
     assert raised.value.code is ErrorCode.INVALID
 
 
-def test_an_uncertain_failure_is_retried_and_an_older_broker_is_reported(broker: Broker) -> None:
+def test_an_uncertain_failure_is_retried_and_an_unknown_method_is_reported(broker: Broker) -> None:
     with contextlib.closing(Relay(broker.address)) as relay, Client(relay.address) as client:
         tasks = Tasks("q", client=client)
         job_id = tasks.task(mail).using(delay=3600).enqueue().job_id

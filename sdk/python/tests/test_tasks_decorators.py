@@ -138,16 +138,12 @@ def test_decorators_that_disagree_cause_one_warning(caplog):
     assert "looks for 'tenant' in kwargs" in warning
 
 
-def test_a_setting_gives_names_to_any_decorator():
-    wrapper = decorated("return args, kwargs")
-    task = Tasks("q", arguments_by_name=True).task(wrapper)
-    assert task.call("acme") == ((), {"tenant": "acme"})
-    assert task._arguments.decode(*Arguments("t", wrapper).encode(["acme"], {})) == ([], {"tenant": "acme"})
+def test_a_job_that_was_stored_by_name_reaches_any_decorator_by_name():
+    arguments = Arguments("t", decorated("return args, kwargs"))
+    assert arguments.decode(b'{"tenant":"acme"}', None) == ([], {"tenant": "acme"})
 
 
-def test_a_setting_leaves_annotated_text_alone():
-    @Tasks("q", convert_strings=False).task
-    def ship(order: UUID):
-        return order
-
-    assert (ship.call(str(ID)), ship.call(ID)) == (str(ID), ID)
+@pytest.mark.parametrize("option", ["convert_strings", "arguments_by_name"])
+def test_an_unknown_option_is_refused(option):
+    with pytest.raises(TypeError, match=option):
+        Tasks("q", **{option: False})

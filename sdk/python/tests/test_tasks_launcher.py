@@ -1,4 +1,4 @@
-"""The worker commands under `opentelemetry-instrument`, whose `sitecustomize` removes itself from PYTHONPATH in older versions."""
+"""The worker commands under `opentelemetry-instrument`, whose `sitecustomize` removes itself from PYTHONPATH in its version 0.60b1."""
 
 import json
 import os

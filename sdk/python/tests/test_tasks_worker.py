@@ -14,7 +14,10 @@ from helpers import TIMEOUT, freeze, rows, subscription, wait
 
 import hqueue_sdk
 from hqueue_sdk import BrokerError, ErrorCode, Reject, State
+from hqueue_sdk._policy import Policy
 from hqueue_sdk.tasks import Tasks, _schedules, current_message
+from hqueue_sdk.tasks._async_runner import AsyncRunner
+from hqueue_sdk.tasks._listener import Listener
 
 QUICK = {"retry-min": "10ms", "retry-max": "20ms"}
 
@@ -159,6 +162,31 @@ def test_a_final_failure_is_logged_with_its_exception(broker, queue, tasks, capl
     logged = [record.exc_info[0].__name__ for record in caplog.records if record.levelname == "ERROR"]
     assert sorted(logged) == ["Reject", "Reject", "SystemExit", "TypeError"]
     assert "sys.exit(3)" in broker.run("attempts", "q", "tasks", "--trace")
+
+
+def test_a_worker_with_too_many_tasks_is_refused_and_its_jobs_wait(queue, tasks):
+    ran = threading.Event()
+    tasks.task(name="first")(ran.set).enqueue()
+    tasks._policies.update(dict.fromkeys(map(str, range(9_999)), Policy()))
+    with running(tasks):
+        assert ran.wait(TIMEOUT)
+    job_id = tasks.task(name="extra")(print).enqueue().job_id
+    with pytest.raises(BrokerError, match="10001 tasks, and the limit is 10000") as refused:
+        tasks.run()
+    assert refused.value.code is ErrorCode.INVALID
+    assert tasks.status(job_id).state == "queued"
+
+
+def test_a_pushed_job_of_a_missing_task_is_neither_run_nor_finished(broker, queue, tasks):
+    """A subscriber that lists no tasks gets every topic."""
+    ran = []
+    job_id = tasks.task(name="sms", enqueue_only=True)(ran.append).enqueue(1).job_id
+    listener = Listener(tasks._tasks, tasks._policies, None, AsyncRunner())
+    with queue.subscribe("tasks", listener, start="earliest", options={"max-attempts": 1}):
+        wait(lambda: rows(broker, "attempts", "q", "tasks"))
+    assert {(each["outcome"], each["error"]) for each in rows(broker, "attempts", "q", "tasks")} == {("busy", "unknown task sms")}
+    assert (ran, rows(broker, "dlq", "list", "q", "tasks"), queue.lag("tasks").messages) == ([], [], 1)
+    assert tasks.status(job_id).state in ("queued", "retrying")
 
 
 def test_a_running_job_can_add_a_task(broker, queue, tasks, caplog):

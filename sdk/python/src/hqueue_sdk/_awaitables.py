@@ -25,7 +25,7 @@ def coroutine_function(function: F) -> F:
     if sys.version_info >= (3, 12):
         return inspect.markcoroutinefunction(function)
 
-    # Older versions look only at a flag of the code. Setting it on the function would change how it runs, so a proxy carries it.
+    # Before 3.12, Python looks only at a flag of the code. Setting it on the function would change how it runs, so a proxy carries it.
     class Proxy:
         __class__ = cast(Any, FunctionType)
         __code__ = function.__code__.replace(co_flags=function.__code__.co_flags | inspect.CO_COROUTINE)

@@ -12,17 +12,7 @@ from . import _decode, _dialer, _encode, _fields, _runtime
 from ._channels import Channels
 from ._connection import PROBE_SECONDS, Connection
 from ._credentials import Credentials
-from ._errors import (
-    BrokerError,
-    ClosedError,
-    Error,
-    ErrorCode,
-    NetworkError,
-    UnsupportedError,
-    has_code,
-    is_transient,
-    needs_another_broker,
-)
+from ._errors import BrokerError, ClosedError, Error, ErrorCode, NetworkError, has_code, is_transient, needs_another_broker
 from ._identity import identify
 from ._link import Caller, Link
 from ._loans import Loan, Loans
@@ -94,17 +84,16 @@ class Brokers(_runtime.ForkAware):
         return await _dialer.dial(target, self._credentials, self.connect_timeout)
 
     async def open_channel(self, target: Target) -> Link:
-        """Returns a connection instead if the broker has no channels. The caller must make a call before it awaits anything else."""
+        """Returns a connection instead if the broker refuses channels. The caller must make a call before it awaits anything else."""
         found = await self._channels.find(lambda: target, lambda: self.dial(target))
-        return found.open() if isinstance(found, Channels) else found or await self.dial(target)
+        return found.open() if isinstance(found, Channels) else found
 
     async def _find_multiplexer(self, target: Target | None, patience: Patience | None) -> Multiplexer | None:
-        """Returns None for a broker that answers only in order. Its calls use the pool, so that one queue cannot delay another."""
+        """Returns None if the broker refuses to reorder replies. The call then uses the pool, so that one queue cannot delay another."""
         while True:
             found = await self._multiplexers.find(lambda: target or Target(self.preferred), lambda: self.acquire(target), patience)
             if not isinstance(found, Multiplexer):
-                if found is not None:
-                    self.release(found)
+                self.release(found)
                 return None
             if self.is_closed:
                 found.retire()
@@ -368,11 +357,7 @@ class Brokers(_runtime.ForkAware):
     async def subscription(self, queue: str, name: str) -> _decode.Subscription:
         arguments = _encode.string(_fields.SUBSCRIBER_STATUS_ARGS_QUEUE_NAME, queue)
         arguments += _encode.string(_fields.SUBSCRIBER_STATUS_ARGS_SUBSCRIBER, name)
-        try:
-            status: _decode.QueueStatus = await self.call_with_retries("subscriberStatus", _decode.struct(_decode.QueueStatus), arguments)
-        except UnsupportedError:
-            arguments = _encode.string(_fields.QUEUE_STATUS_ARGS_QUEUE_NAME, queue)
-            status = await self.call_with_retries("queueStatus", _decode.struct(_decode.QueueStatus), arguments)
+        status: _decode.QueueStatus = await self.call_with_retries("subscriberStatus", _decode.struct(_decode.QueueStatus), arguments)
         for each in status.subscriptions:
             if each.name == name:
                 return each

@@ -119,9 +119,6 @@ class Attached(Struct):
     queue_id: str | None = None
     warnings: Sequence[str] = ()
     connections: int | None = None
-    is_worker = False
-    knows_tasks = False
-    slots: int | None = None
     thrift_spec = _spec(
         address=(_fields.ATTACHED_ADDRESS, TEXT),
         owners=(_fields.ATTACHED_OWNERS, list_of(TEXT)),
@@ -129,14 +126,11 @@ class Attached(Struct):
         queue_id=(_fields.ATTACHED_QUEUE_ID, TEXT),
         warnings=(_fields.ATTACHED_WARNINGS, list_of(TEXT)),
         connections=(_fields.ATTACHED_CONNECTIONS, I32),
-        is_worker=(_fields.ATTACHED_WORKER, BOOL),
-        knows_tasks=(_fields.ATTACHED_KNOWS_TASKS, BOOL),
-        slots=(_fields.ATTACHED_SLOTS, I32),
     )
 
 
 class Identified(Struct):
-    cluster: str | None = None
+    cluster = ""
     created_ms: int | None = None
     thrift_spec = _spec(cluster=(_fields.IDENTITY_CLUSTER_ID, TEXT), created_ms=(_fields.IDENTITY_QUEUE_CREATED_MS, I64))
 
@@ -290,7 +284,7 @@ class Pushed(Struct):
     attempt = 1
     ordering = "partition"
     messages: Sequence[Message] = ()
-    is_last_attempt: bool | None = None
+    is_last_attempt = False
     epoch = 0
     may_have_run: bool | None = None
     thrift_spec = _spec(

@@ -43,7 +43,7 @@ class Dispatcher:
         if push.partition in self.handover.unconfirmed.by_partition and push.messages:
             self.handover.unconfirmed.confirm(push.partition, stream.recent, time.monotonic())
         if self.is_paused and push.messages:
-            push.is_given_back = stream.is_worker
+            push.is_given_back = True
             stream.report(push.result())
             return
         if not self._ledger.admit(push, is_replaceable=self.member.on_hung is not None):
@@ -58,7 +58,7 @@ class Dispatcher:
             self._answer(placeholder)
             self._scheduler.replace(self.member, placeholder, push)
         else:
-            self._scheduler.submit(self.member, push, has_timeout=not stream.is_worker)
+            self._scheduler.submit(self.member, push)
         self._schedule_sweep()
 
     def finish(self, push: Push) -> None:
@@ -71,8 +71,7 @@ class Dispatcher:
                 push = self.orphans.cancel(stream, push_id)
             elif push := stream.unanswered.get(push_id):
                 push.abandon()
-            # Any other listener may finish, or one that is slower than the call timeout would never succeed.
-            if push and stream.is_worker and push in self.member.running:
+            if push and push in self.member.running:
                 self._given_up.add(push)
                 self._interrupt(push)
 
@@ -86,12 +85,12 @@ class Dispatcher:
                 push.remember_result(self.handover.unconfirmed, time.monotonic())
                 self.orphans.finish(push)
             elif push := stream.unanswered.pop(push_id, None):
-                if stream.is_worker and push in self.member.running and not push.job.is_abandoned:
+                if push in self.member.running and not push.job.is_abandoned:
                     push.drop_unstarted()
                     self.unfinished[push] = None
                     self.orphans.add(push)
                 else:
-                    push.is_given_back = stream.is_worker and push in self.member.waiting
+                    push.is_given_back = push in self.member.waiting
                     push.abandon()
 
     def lose(self, stream: Stream) -> None:
@@ -116,8 +115,8 @@ class Dispatcher:
 
     def _divisible(self) -> list[tuple[Push, Stream]]:
         """Returns the pushes whose unstarted messages can still be given back."""
-        of_workers = [(push, stream) for push, stream in self.unfinished.items() if stream and stream.is_worker]
-        return [(push, stream) for push, stream in of_workers if not (push.is_slow or push.job.is_abandoned)]
+        pushes = self.unfinished.items()
+        return [(push, stream) for push, stream in pushes if stream and not (push.is_slow or push.job.is_abandoned)]
 
     def drain(self) -> None:
         for push in (*self.unfinished, *self._placeholders):
@@ -202,4 +201,4 @@ class Dispatcher:
         if stream.placeholder is None:
             stream.placeholder = Push(_decode.Pushed(), is_batch=False)
             self._placeholders[stream.placeholder] = stream
-            self._scheduler.submit(self.member, stream.placeholder, has_timeout=False)
+            self._scheduler.submit(self.member, stream.placeholder)

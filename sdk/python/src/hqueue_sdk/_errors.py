@@ -77,10 +77,7 @@ class NetworkError(Error):
 
 
 class UnsupportedError(Error):
-    """The broker is too old for this call, so upgrade it.
-
-    Batching, subscribing, filters, names, explaining a handle, a job's status and `cancel_job` each need a broker that has that feature.
-    """
+    """The broker does not know a method that this SDK calls, so upgrade the broker."""
 
 
 class DamagedError(Error):

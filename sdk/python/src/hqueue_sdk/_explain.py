@@ -37,7 +37,7 @@ class MessageStanding:
     letter_id: MessageId | None = None
     """Its id in the dead-letter queue."""
     outcome: str | None = field(default=None, compare=False)
-    """The `state` of its `JobStatus`. Brokers up to 0.1.4 send none."""
+    """The `state` of its `JobStatus`."""
     outcome_reason: str | None = field(default=None, compare=False)
     """The `reason` of its `JobStatus`."""
 
@@ -55,7 +55,7 @@ class Explanation(dict[str, MessageStanding]):
     deliver_at: datetime | None = None
     """When a put in the state `delayed` is due."""
     outcome: str | None = None
-    """The `state` that `Queue.job_status` reports without a subscriber. Brokers up to 0.1.4 send none."""
+    """The `state` that `Queue.job_status` reports without a subscriber."""
     outcome_reason: str | None = None
     """The `reason` of that status."""
 

@@ -24,5 +24,5 @@ class Filter:
         return _encode.nested(field, self._conditions) if self.has_conditions else b""
 
     def method(self, name: str) -> str:
-        """An older broker would ignore the conditions, so they are sent under a name that it rejects."""
+        """A broker accepts conditions only under the method's name in HQueueFilterService."""
         return f"{name}Filtered" if self.has_conditions else name

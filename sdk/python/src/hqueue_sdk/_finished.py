@@ -51,7 +51,7 @@ def failed(now: float, partition: int, epoch: int, message: Message, failure: in
     fields = (
         _encode.number(_fields.FINISHED_JOBS_FAILURE, I32, failure)
         + _encode.number(_fields.FINISHED_JOBS_ATTEMPT, I32, message.attempt)
-        + _encode.string(_fields.FINISHED_JOBS_REASON, _reason.fitted(reason, _MAX_REASON_BYTES) or None)
+        + _encode.string(_fields.FINISHED_JOBS_REASON, _reason.shortened(reason, _MAX_REASON_BYTES) or None)
     )
     return now, _FAILURE_WEIGHT, partition, epoch, _runs([message]), fields
 

@@ -20,7 +20,7 @@ class GivenUp:
     def add(self, push: Push) -> None:
         if not push.is_given_up:
             push.is_given_up = True
-            self._health.note_given_up(push.current(), time.monotonic() - push.since, bool(push.job._is_last_attempt))
+            self._health.note_given_up(push.current(), time.monotonic() - push.since, push.job._is_last_attempt)
             _runtime.loop().call_later(_HUNG_SECONDS, self._check, push)
 
     def _check(self, push: Push) -> None:

@@ -1,7 +1,7 @@
 """Checks that an address that a broker named leads to the same cluster. Behind NAT or a port forward, it may lead to another one."""
 
 from . import _decode, _encode, _fields
-from ._errors import NetworkError, UnsupportedError
+from ._errors import NetworkError
 from ._link import Caller
 from ._silence import Patience
 from ._target import Identity
@@ -13,10 +13,5 @@ class UnverifiedError(NetworkError):
 
 async def identify(connection: Caller, queue: str, timeout: float, patience: Patience | None = None) -> Identity:
     arguments = [_encode.string(_fields.IDENTIFY_ARGS_QUEUE_NAME, queue)]
-    try:
-        reply = await connection.call("identify", _decode.struct(_decode.Identified), arguments, timeout, patience)
-        return Identity(queue, reply.cluster, reply.created_ms)
-    except UnsupportedError:
-        arguments = [_encode.string(_fields.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, queue)]
-        reply = await connection.call("describeQueue", _decode.struct(_decode.Described), arguments, timeout, patience)
-        return Identity(queue, None, reply.created_ms)
+    reply = await connection.call("identify", _decode.struct(_decode.Identified), arguments, timeout, patience)
+    return Identity(queue, reply.cluster, reply.created_ms)

@@ -12,10 +12,8 @@ class Job:
     """The job was given up, for example after `max-run-time`. It may be running elsewhere."""
     is_stopping: bool = False
     """The subscriber is draining. A long job can raise `Busy` to leave its message to another worker."""
-    _is_last_attempt: bool | None = None
-    """None unless the broker applies the policies of this worker's tasks."""
-    _is_marked_as_repeat = False
-    """The broker has set `mayHaveRun`. Unlike `Message.may_have_run`, this is false if the broker does not know that field."""
+    _is_last_attempt = False
+    """The broker sets this only for a worker that runs tasks."""
     _succeeded_to: MessageId | None = None
     """The last of the successes with which the push has begun. Only Celery confirms these, since it also consumes other tasks."""
     _can_confirm = True

@@ -1,6 +1,5 @@
 """Keeps a worker that was frozen from starting messages that it may have lost. sdk/protocol.md has the rule."""
 
-import math
 import time
 
 _STALL_INTERVALS = 3
@@ -36,7 +35,3 @@ class Lease:
         self._woke_at = None
         self.expires = self._last_sent + self._term
         return True
-
-
-UNLIMITED = Lease(math.inf, 0)
-"""For pushes that have a call timeout instead."""

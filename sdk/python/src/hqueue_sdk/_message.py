@@ -5,6 +5,7 @@ import json
 import re
 import time
 from collections.abc import Mapping
+from dataclasses import dataclass
 from datetime import datetime
 from types import MappingProxyType
 from typing import Any, NamedTuple, Protocol
@@ -42,8 +43,9 @@ Position = MessageId | datetime | str
 """An id, a time, or text: `earliest`, `latest`, `-10m`, `1700000000000:12`, epoch milliseconds or RFC 3339."""
 
 
-class Receipt(NamedTuple):
-    """Where a message was stored."""
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """Where a message was stored. `dataclasses.asdict` gives a dict that JSON can hold."""
 
     partition: int
     id: MessageId | None
@@ -52,35 +54,15 @@ class Receipt(NamedTuple):
     """An earlier put with the same idempotency key had stored it, or `if_pending="keep"` has found a pending put."""
     handle: str | None = None
     """Identifies a delayed message in `Queue.cancel` and `hqueue delayed`."""
+    replaced: bool = False
+    """A named put has replaced a pending one, which is never released."""
+    job_id: str | None = None
+    """The id for `Tasks.status` and `Queue.job_status`, or None for a job in a transaction. You can store it, log it or put it in a URL."""
 
-    @property
-    def replaced(self) -> bool:
-        """Whether a named put has replaced a pending one, which is never released. It is not an item of the tuple."""
-        return False
-
-    @property
-    def job_id(self) -> str | None:
-        """The id for `Tasks.status` and `Queue.job_status`, or None for a job in a transaction.
-
-        You can store it, log it or put it in a URL. It is not an item of the tuple, so `_asdict()` and `json.dumps` leave it out.
-        """
-        if self.handle or self.id is None:
-            return self.handle
-        return _job_id.of_stored(self.partition, *self.id)
-
-    def __repr__(self) -> str:
-        shown = {**self._asdict(), "job_id": self.job_id}
-        return f"{type(self).__name__}({', '.join(f'{name}={value!r}' for name, value in shown.items())})"
-
-
-class ReplacingReceipt(Receipt):
-    """Carries `replaced` in its type, because applications unpack a receipt into four values."""
-
-    __slots__ = ()
-
-    @property
-    def replaced(self) -> bool:
-        return True
+    def __post_init__(self) -> None:
+        if self.job_id is None:
+            derived = self.handle if self.handle or self.id is None else _job_id.of_stored(self.partition, *self.id)
+            object.__setattr__(self, "job_id", derived)
 
 
 class Lag(NamedTuple):
@@ -113,7 +95,7 @@ class Message:
     attempt: int = 1
     """Which delivery attempt this is, from 1. Always 1 in scans and pulls."""
     may_have_run: bool = False
-    """Whether it may have run before, as after a crash. It is also true if the broker does not say, as in scans and pulls."""
+    """Whether it may have run before, as after a crash. It is always true in scans and pulls."""
     _topic: bytes = b""
     _id: _HasId = MessageId(0)
     _assigned_job_id: str | None = None

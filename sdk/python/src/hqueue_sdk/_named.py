@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple
 from . import _decode, _encode, _fields
 from ._brokers import Brokers
 from ._encode import BOOL, I64, STRUCT
-from ._message import Data, Receipt, ReplacingReceipt
+from ._message import Data, Receipt
 from ._put import PUBLISHED, due_fields, due_ms
 
 IfPending = Literal["replace", "keep"]
@@ -98,5 +98,4 @@ async def publish(brokers: Brokers, arguments: bytes) -> Receipt:
 
 
 def receipt(result: _decode.Published) -> Receipt:
-    kind = ReplacingReceipt if result.replaced else Receipt
-    return kind(result.partition, None, result.duplicate, result.handle)
+    return Receipt(result.partition, None, result.duplicate, result.handle, result.replaced)

@@ -6,6 +6,7 @@ from typing import Literal
 
 from . import _encode, _fields
 from ._encode import BOOL, I32, I64, STOP, STRUCT
+from ._errors import BrokerError, ErrorCode
 
 Missed = Literal["run", "skip"]
 
@@ -13,10 +14,7 @@ Missed = Literal["run", "skip"]
 _MAX_ATTEMPTS = 2**31 - 1
 _MAX_SECONDS = 365 * 86400
 _MAX_SLOTS = 10_000
-MAX_TASKS = 10_000
-
-_DEFAULT_ATTEMPTS = 16
-"""The default of `max-attempts`. The SDK can lower that limit, but not raise it."""
+_MAX_TASKS = 10_000
 
 
 class Policy:
@@ -42,17 +40,16 @@ class Policy:
         if retry_min_ms and retry_max_ms and retry_min_ms > retry_max_ms:
             raise ValueError("retry_min must not be longer than retry_max")
         self.slots = slots
-        self.attempts = attempts and min(attempts, _MAX_ATTEMPTS)
-        fields = {
-            "attempts": _encode.number(_fields.TASK_ATTEMPTS, I32, self.attempts),
-            "retry_min": _encode.number(_fields.TASK_RETRY_MIN_MS, I64, retry_min_ms),
-            "retry_max": _encode.number(_fields.TASK_RETRY_MAX_MS, I64, retry_max_ms),
-            "timeout": _encode.number(_fields.TASK_TIMEOUT_MS, I64, _milliseconds("timeout", timeout)),
-            "expires": _encode.number(_fields.TASK_EXPIRES_MS, I64, _milliseconds("expires", expires)),
-            "missed": _encode.number(_fields.TASK_SKIPS_MISSED, BOOL, True if missed == "skip" else None),
-        }
-        self.fields = {name: field for name, field in fields.items() if field}
-        """The encoded field of each argument that is set, apart from `slots`."""
+        fields = (
+            _encode.number(_fields.TASK_ATTEMPTS, I32, attempts and min(attempts, _MAX_ATTEMPTS)),
+            _encode.number(_fields.TASK_RETRY_MIN_MS, I64, retry_min_ms),
+            _encode.number(_fields.TASK_RETRY_MAX_MS, I64, retry_max_ms),
+            _encode.number(_fields.TASK_TIMEOUT_MS, I64, _milliseconds("timeout", timeout)),
+            _encode.number(_fields.TASK_EXPIRES_MS, I64, _milliseconds("expires", expires)),
+            _encode.number(_fields.TASK_SKIPS_MISSED, BOOL, True if missed == "skip" else None),
+        )
+        self.fields = b"".join(fields)
+        """The encoded arguments that are set, apart from `slots`."""
 
 
 def _milliseconds(name: str, value: float | timedelta | None) -> int | None:
@@ -66,19 +63,10 @@ def _milliseconds(name: str, value: float | timedelta | None) -> int | None:
     return round(seconds * 1000)
 
 
-def encode(tasks: Mapping[str, Policy] | None) -> bytes:
-    """Returns the field of TRegistration. A worker with too many tasks sends no list, and runs as it does on an older broker."""
-    if tasks is None or len(tasks) > MAX_TASKS:
-        return b""
-    items = [b"".join((_encode.string(_fields.TASK_TOPIC, name), *policy.fields.values(), STOP)) for name, policy in tasks.items()]
+def encode(tasks: Mapping[str, Policy]) -> bytes:
+    """Returns the field of TRegistration. Too many tasks are refused here, because their list might not fit into a frame."""
+    if len(tasks) > _MAX_TASKS:
+        message = f"the worker has {len(tasks)} tasks, and the limit is {_MAX_TASKS}: divide them among several workers"
+        raise BrokerError(message, ErrorCode.INVALID)
+    items = [_encode.string(_fields.TASK_TOPIC, name) + policy.fields + STOP for name, policy in tasks.items()]
     return _encode.sequence(_fields.REGISTRATION_TASKS, STRUCT, items)
-
-
-def needing_the_broker(tasks: Mapping[str, Policy]) -> list[str]:
-    """Returns the names of the arguments in use that the SDK cannot apply by itself."""
-    names = {name for policy in tasks.values() for name in policy.fields}
-    if all((policy.attempts or 0) <= _DEFAULT_ATTEMPTS for policy in tasks.values()):
-        names.discard("attempts")
-    if any(policy.slots for policy in tasks.values()):
-        names.add("slots")
-    return sorted(names)

@@ -25,7 +25,7 @@ from ._fields import (
     PUSH_RESULT_SUCCEEDED_TO,
     PUSH_RESULT_TRACE,
 )
-from ._lease import UNLIMITED
+from ._lease import Lease
 from ._message import KEY_HEADER, Message, MessageId
 from ._threads import logger, run_logged
 
@@ -84,7 +84,8 @@ class Push:
         """When it arrived, and later when it got a thread."""
         self.job = _job.Job()
         self.job._is_last_attempt = pushed.is_last_attempt
-        self.lease = UNLIMITED
+        self.lease: Lease
+        """That of its stream. The dispatcher sets it."""
         self.is_slow = False
         self.is_given_back = False
         self.is_given_up = False
@@ -105,7 +106,6 @@ class Push:
         if self.messages:
             self.messages[0].attempt = pushed.attempt
         if pushed.may_have_run is not False:
-            self.job._is_marked_as_repeat = bool(pushed.may_have_run)
             for message in self.messages:
                 message.may_have_run = True
 
@@ -275,21 +275,18 @@ class Push:
             self.consumed += error.index
             error, is_located = error.error, True
         self._is_failure_located = is_located
-        text = _reason.message_of(error)
         if isinstance(error, Busy):
-            self._failure, self._reason, self._retry_after_ms = _BUSY, text, error._retry_after_ms
+            self._failure, self._reason, self._retry_after_ms = _BUSY, _reason.message_of(error), error._retry_after_ms
             return
         # The error inside a `FailedAt` has no stack of its own unless it was raised.
         self._stack_trace = _trace.of(error if getattr(error, "__traceback__", None) else raised)
         # A batch that is rejected without an index fails instead, so that no innocent message becomes a dead letter.
         if isinstance(error, Reject) and is_located:
             self._failure = _REJECTED
-            self._reason = _reason.with_inner(text, error)
+            self._reason = _reason.of_rejection(error, raised)
         else:
             self._failure = _FAILED
-            self._reason = _reason.of(error)
-        if raised is not error:
-            self._reason = _reason.with_inner(self._reason, raised)
+            self._reason = _reason.of(error, raised)
         run_logged(functools.partial(self._log_failure, error))
 
     def _acknowledge_failure(self, failure: AcknowledgedFailure) -> None:
@@ -318,7 +315,7 @@ class Push:
         if self.is_given_back or self._is_failure_acknowledged:
             fields += _encode.number(PUSH_RESULT_KEPT, I32, 0)
         if self._is_failure_acknowledged or (consumed < self.end and not self.is_given_back):
-            reason = _reason.fitted(self._reason, _MAX_REASON_BYTES)
+            reason = _reason.shortened(self._reason, _MAX_REASON_BYTES)
             fields += (
                 _encode.number(PUSH_RESULT_FAILURE, I32, self._failure)
                 + _encode.string(PUSH_RESULT_REASON, reason or None)

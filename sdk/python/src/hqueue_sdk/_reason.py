@@ -1,21 +1,25 @@
-"""The text that goes to the broker with a failure or a rejection."""
+"""The text that goes to the broker with a failure or a rejection.
+
+Causes can hold private data. The broker hides them by cutting the text at the first `; caused by: ` or ellipsis, so one of those must
+precede every cause.
+"""
 
 import contextlib
-import os
 from collections.abc import Iterable
 
 _MAX_ERRORS = 16
 """More would not fit into a reason."""
 
 
-def _wants_details() -> bool:
-    """Details are opt-in, because programs compare reasons, and the grant `monitor` can read them."""
-    return os.environ.get("HQUEUE_ERROR_DETAILS") == "1"
+def of(error: BaseException, wrapper: BaseException | None = None) -> str:
+    """Returns the type and the message of the error, followed by its inner errors and those of the `FailedAt` that carries it."""
+    return with_causes(_named(*_parts(error)), _inner_errors(error, wrapper))
 
 
-def of(error: BaseException) -> str:
-    """Returns the type and the message of the error, followed by its inner errors if details are wanted."""
-    return with_inner(_named(*_parts(error)), error)
+def of_rejection(error: BaseException, wrapper: BaseException | None = None) -> str:
+    """Like `of`, but names the type only if the causes would otherwise start the text."""
+    causes = _inner_errors(error, wrapper)
+    return with_causes(message_of(error) or (type(error).__name__ if causes else ""), causes)
 
 
 def message_of(error: BaseException) -> str:
@@ -24,29 +28,12 @@ def message_of(error: BaseException) -> str:
     return ""
 
 
-def with_inner(text: str, error: BaseException) -> str:
-    """Appends the error's explicit causes, and the members of exception groups."""
-    found: list[BaseException] = []
-    _collect(error, found)
-    # A pool of processes sets the error's own stack trace as its cause.
-    return with_causes(text, (_parts(inner) for inner in found[1:] if not type(inner).__name__.endswith("RemoteTraceback")))
-
-
 def with_causes(text: str, causes: Iterable[tuple[str, str]]) -> str:
-    """Appends each type and message, unless the text quotes it already or no details are wanted."""
-    if not _wants_details():
-        return text
+    """Appends each type and message, unless the text quotes it already."""
     for name, message in causes:
         if (message or name) not in text:
-            text = f"{text}; caused by: {_named(name, message)}".removeprefix("; ")
+            text = f"{text}; caused by: {_named(name, message)}"
     return text
-
-
-def fitted(reason: str, max_bytes: int) -> str:
-    """Fits a reason into `max_bytes` of valid UTF-8. It keeps the start, and with details also the end."""
-    if _wants_details():
-        return shortened(reason, max_bytes)
-    return reason.encode(errors="replace")[:max_bytes].decode(errors="ignore")
 
 
 def shortened(text: str, max_bytes: int, gap: str = "\N{HORIZONTAL ELLIPSIS}", errors: str = "replace") -> str:
@@ -64,6 +51,16 @@ def _parts(error: BaseException) -> tuple[str, str]:
 
 def _named(name: str, message: str) -> str:
     return f"{name}: {message}".removesuffix(": ")
+
+
+def _inner_errors(error: BaseException, wrapper: BaseException | None) -> list[tuple[str, str]]:
+    """Returns the explicit causes, and the members of exception groups."""
+    found: list[BaseException] = []
+    _collect(error, found)
+    _collect(wrapper, found)
+    inner = (each for each in found if each is not error and each is not wrapper)
+    # A pool of processes sets the error's own stack trace as its cause.
+    return [_parts(each) for each in inner if not type(each).__name__.endswith("RemoteTraceback")]
 
 
 def _collect(error: object, found: list[BaseException]) -> None:

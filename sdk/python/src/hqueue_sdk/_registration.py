@@ -12,12 +12,11 @@ from ._errors import Error, ErrorCode, has_code
 from ._filter import Filter
 from ._link import Link
 from ._message import Position, position_text
-from ._target import Identity
 
 Options = Mapping[str, str | int | timedelta]
 
 MAX_CONNECTIONS = 256
-"""The limit of a registration's `connections`. More slots need a field that brokers up to 0.1.4 ignore."""
+"""The limit of a registration's `connections`. A higher number goes in its `slots`."""
 _MAX_REGISTRATION_BYTES = (1 << 20) - 1024
 """A frame on a shared channel has up to 1 MiB, and the rest of an attach takes less than 1 KiB."""
 
@@ -50,10 +49,7 @@ class Registration:
         self._consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.getpid()}-{os.urandom(6).hex()}"
         self._worker_id = os.urandom(16).hex()
         self._main_worker_id: str | None = None
-        self._separates_tasks: bool | None = None
-        """Whether the tasks with slots are left to other attachments. The first broker to reply decides, and until then they are."""
         self._queue_id: str | None = None
-        self._created_ms: int | None = None
 
     @property
     def task_count(self) -> int:
@@ -61,7 +57,7 @@ class Registration:
 
     def separate_tasks(self) -> dict[str, _policy.Policy]:
         """Returns the tasks that need an attachment of their own beside this one."""
-        if self.tasks is None or self._separates_tasks is False:
+        if self.tasks is None or self._main_worker_id is not None:
             return {}
         return {name: policy for name, policy in self.tasks.copy().items() if policy.slots}
 
@@ -70,9 +66,8 @@ class Registration:
         self.connections = slots
         self.connections_is_default = False
         self._main_worker_id = main._worker_id
-        self._separates_tasks = False
 
-    def _common_fields(self, is_new_queue: bool) -> bytes:
+    def _common_fields(self, is_new_queue: bool = False) -> bytes:
         return self._common + _encode.string(_fields.REGISTRATION_START_POSITION, "earliest" if is_new_queue else self._start)
 
     async def add_subscriber(self, connection: Link, is_new_queue: bool, timeout: float) -> None:
@@ -91,18 +86,12 @@ class Registration:
             if not has_code(error, ErrorCode.EXISTS):
                 raise
 
-    async def attach(
-        self, connection: Link, identity: Identity, running: list[bytes], finished: list[_finished.Result], timeout: float
-    ) -> _decode.Attached:
-        # A broker that is too old for `identify` also ignores the registration's queue id and options.
-        is_new_queue = self._created_ms is not None and identity.created_ms not in (None, self._created_ms)
-        if self._options and identity.cluster is None:
-            await self.add_subscriber(connection, is_new_queue, timeout)
-        tasks = None if self.tasks is None else self.tasks.copy()
+    async def attach(self, connection: Link, running: list[bytes], finished: list[_finished.Result], timeout: float) -> _decode.Attached:
+        tasks = dict(self.tasks or {})
         separate = self.separate_tasks()
-        listed = tasks and {name: policy for name, policy in tasks.items() if name not in separate}
+        listed = {name: policy for name, policy in tasks.items() if name not in separate}
         fields = [
-            self._common_fields(is_new_queue),
+            self._common_fields(),
             _encode.string(_fields.REGISTRATION_ADDRESS, ""),
             _encode.string(_fields.REGISTRATION_CONNECTIONS, str(min(self.connections, MAX_CONNECTIONS))),
             _encode.number(_fields.REGISTRATION_CONNECTIONS_IS_DEFAULT, BOOL, self.connections_is_default),
@@ -111,8 +100,8 @@ class Registration:
             _encode.string(_fields.REGISTRATION_WORKER_ID, self._worker_id),
             _encode.sequence(_fields.REGISTRATION_RUNNING, STRUCT, running),
             self.filter.conditions(_fields.REGISTRATION_FILTER),
-            _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, tasks is not None),
-            _policy.encode(listed),
+            _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, self.tasks is not None),
+            b"" if self.tasks is None else _policy.encode(listed),
             _encode.string(_fields.REGISTRATION_MAIN_WORKER_ID, self._main_worker_id),
             _encode.number(_fields.REGISTRATION_SLOTS, I32, self.connections if self.connections > MAX_CONNECTIONS else None),
         ]
@@ -126,14 +115,5 @@ class Registration:
         )
         method = self.filter.method("attach")
         attached: _decode.Attached = await connection.call(method, _decode.struct(_decode.Attached), arguments, timeout)
-        self._queue_id, self._created_ms = attached.queue_id or self._queue_id, identity.created_ms
-        if self._separates_tasks is None:
-            self._separates_tasks = bool(attached.knows_tasks) and len(listed or ()) <= _policy.MAX_TASKS
-        is_main = self._main_worker_id is None
-        if tasks and is_main and not attached.knows_tasks and (ignored := _policy.needing_the_broker(tasks)):
-            warning = f"the broker ignores these policies of tasks, which need version 0.1.4: {', '.join(ignored)}"
-            attached.warnings = [*attached.warnings, warning]
-        if self.connections > MAX_CONNECTIONS and attached.slots is None:
-            warning = f"a broker up to version 0.1.4 fills only {MAX_CONNECTIONS} of the worker's {self.connections} slots"
-            attached.warnings = [*attached.warnings, warning]
+        self._queue_id = attached.queue_id or self._queue_id
         return attached

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from . import _decode, _runtime
 from ._brokers import Brokers
-from ._errors import Error, ErrorCode, UnsupportedError, has_code, is_transient, needs_another_broker
+from ._errors import Error, ErrorCode, has_code, is_transient, needs_another_broker
 from ._identity import UnverifiedError
 from ._silence import Patience
 from ._target import Target
@@ -152,11 +152,11 @@ class Routes:
             _runtime.spawn(self._locate(result.forwarded), lambda _: self._owners.clear())
 
     def should_retry(self, owner: Target | None, error: Error) -> bool:
-        """Notes a failure. An owner that is unreachable, untrusted or too old may still be reached through a configured broker."""
+        """Notes a failure. An owner that is unreachable or untrusted may still be reached through a configured broker."""
         self._is_forbidden |= has_code(error, ErrorCode.FORBIDDEN)
         if has_code(error, ErrorCode.INVALID, ErrorCode.NOT_FOUND):
             self._count_expires = 0
-        if owner is None or not (needs_another_broker(error) or isinstance(error, UnsupportedError)):
+        if owner is None or not needs_another_broker(error):
             return is_transient(error)
         now = time.monotonic()
         self._avoided_until = {address: until for address, until in self._avoided_until.items() if until > now}

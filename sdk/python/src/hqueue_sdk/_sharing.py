@@ -2,19 +2,15 @@
 
 import asyncio
 import copy
-import time
 from collections.abc import Awaitable, Callable
 from typing import ClassVar, Generic, TypeVar
 
 from . import _decode, _runtime
 from ._connection import Connection
-from ._errors import Error, NetworkError, UnsupportedError
+from ._errors import Error, NetworkError
 from ._identity import UnverifiedError
 from ._silence import Patience
 from ._target import Target
-
-_UNSUPPORTED_SECONDS = 60
-"""After this time, a broker that could not share a connection is asked again, since it may have been upgraded."""
 
 _Key = tuple[str, str | None]
 
@@ -63,24 +59,20 @@ class Sharing(Generic[S]):
         self._on_failure = on_failure
         self._shared: dict[_Key, list[S]] = {}
         self._opening: dict[_Key, asyncio.Future[Error | None]] = {}
-        self._unsupported_until: dict[_Key, float] = {}
 
     async def find(
         self, choose: Callable[[], Target], connect: Callable[[], Awaitable[Connection]], patience: Patience | None = None
-    ) -> S | Connection | None:
+    ) -> S | Connection:
         """Returns a shared connection with room, which the caller must use before it awaits anything else.
 
-        If the broker cannot share, this returns None, or the ordinary connection on which it said so. `connect` may fail over to another
-        broker, so `choose` is asked again after each wait.
+        If the broker refuses to share, as for an expired token, this returns the ordinary connection on which it said so. `connect` may
+        fail over to another broker, so `choose` is asked again after each wait.
         """
         while True:
-            key = _key(target := choose())
+            key = _key(choose())
             for each in self._shared.get(key, ()):
                 if not each.is_retired and each.has_room:
                     return each
-            # Without a cluster id, a learned address is verified for one queue only.
-            if (target.expected and not target.expected.cluster) or self._unsupported_until.get(key, 0) > time.monotonic():
-                return None
             if key not in self._opening:
                 return await self._open_for_all(key, connect, patience)
             if error := await asyncio.shield(self._opening[key]):
@@ -108,11 +100,7 @@ class Sharing(Generic[S]):
             error.maybe_stored = False
             self._on_failure(connection.target, error)
             raise
-        except Error as error:
-            if isinstance(error, UnsupportedError):
-                now = time.monotonic()
-                self._unsupported_until = {each: until for each, until in self._unsupported_until.items() if until > now}
-                self._unsupported_until[key] = now + _UNSUPPORTED_SECONDS
+        except Error:
             return connection
         self._shared = {at: kept for at, known in self._shared.items() if (kept := [each for each in known if not each.is_retired])}
         self._shared.setdefault(key, []).append(shared := self._kind(connection, max(1, limit)))

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from . import _decode, _encode, _fields, _finished, _runtime
 from ._encode import BOOL, I32, STRUCT
-from ._lease import UNLIMITED, Lease
+from ._lease import Lease
 from ._link import Link
 from ._push import Push
 
@@ -23,9 +23,8 @@ class Stream:
         self.connections = attached.connections
         self.connection = connection
         self.unanswered: dict[int, Push] = {}
-        self.is_worker = attached.is_worker
-        self.task_count = task_count if attached.knows_tasks else None
-        """How many tasks the worker has named on this stream, if the broker follows that list."""
+        self.task_count = task_count
+        """How many tasks the worker has named on this stream."""
         self.is_outdated = False
         self.unconfirmed: dict[int, Push] = {}
         """The slow jobs that have succeeded since the broker's last frame. The connection may have been dead already."""
@@ -39,7 +38,7 @@ class Stream:
         self._is_send_scheduled = False
         self._interval = max(1, attached.heartbeat_ms) / 1000
         self._results: list[bytes] = []
-        self.lease = Lease(self._interval, asked_at) if self.is_worker else UNLIMITED
+        self.lease = Lease(self._interval, asked_at)
 
     @property
     def is_drained(self) -> bool:
@@ -92,7 +91,7 @@ class Stream:
 
     def set_paused(self, is_paused: bool) -> None:
         """A paused stream offers no slots."""
-        if self.is_worker and is_paused != self._is_paused:
+        if is_paused != self._is_paused:
             self._is_paused = is_paused
             self._send_soon()
 

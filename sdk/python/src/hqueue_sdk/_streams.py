@@ -38,7 +38,7 @@ class Streams:
         self._registration = registration
         self._health = health
         self._consumer = consumer
-        self._identity = Identity(registration.queue, None, None)
+        self._identity = Identity(registration.queue, "", None)
         """That of the configured broker that was attached last."""
         self._led_to: dict[str, str] = {}
         """The broker that each configured address has led to. Behind a port mapping, that may be the only way to reach it."""
@@ -82,7 +82,7 @@ class Streams:
     def follow_tasks(self) -> None:
         """Replaces the streams whose list lacks a task. Running jobs continue, as after any reconnection."""
         for stream in self.open:
-            if not self.is_detached and stream.task_count not in (None, self._registration.task_count):
+            if not self.is_detached and stream.task_count != self._registration.task_count:
                 stream.close_as_outdated()
 
     def _follow_jobs(self) -> None:
@@ -101,11 +101,11 @@ class Streams:
         target = self._brokers.target(address, self._identity)
         connection = await (self._brokers.dial(target) if self._consumer._is_alone() else self._brokers.open_channel(target))
         try:
-            identity = await identify(connection, self._registration.queue, timeout)
+            identity = target.expected or await identify(connection, self._registration.queue, timeout)
             report = self._consumer._dispatcher.handover.report()
             task_count = self._registration.task_count
             asked_at = time.monotonic()
-            attached = await self._registration.attach(connection, identity, list(report.running.values()), report.finished, timeout)
+            attached = await self._registration.attach(connection, list(report.running.values()), report.finished, timeout)
         except Error as error:
             (connection.close if has_code(error, ErrorCode.NOT_FOUND) else connection.retire)()
             if may_renew and connection.is_reused and has_code(error, ErrorCode.UNAUTHENTICATED, ErrorCode.FORBIDDEN):
@@ -121,8 +121,7 @@ class Streams:
         stream = Stream(connection, attached, asked_at, task_count)
         self.attach_count += 1
         self.open.add(stream)
-        if stream.is_worker:
-            self._consumer._dispatcher.handover.introduce(stream, report)
+        self._consumer._dispatcher.handover.introduce(stream, report)
         self._health.note_attached()
         self._on_change(stream)
         _runtime.spawn(self._read(stream), self._consumer._die)

@@ -1,10 +1,7 @@
 """An attached consumer: it hands the pushes of its streams to a listener, and drains when it stops."""
 
-import contextlib
 import contextvars
 import functools
-import math
-import time
 from collections.abc import Callable, Iterable, Mapping
 
 from . import _decode, _exit, _runtime
@@ -13,7 +10,7 @@ from ._dispatcher import MAX_CONCURRENCY, Dispatcher
 from ._errors import Error
 from ._filter import Filter
 from ._health import Health, State
-from ._message import Data, Message, Position, duration_ms
+from ._message import Data, Message, Position
 from ._push import Listener, NewContext, Push
 from ._registration import Options, Registration
 from ._scheduler import Scheduler
@@ -27,8 +24,6 @@ DEFAULT_CONCURRENCY = 16
 _LAST_RESULTS_SECONDS = 0.5
 _MAX_LOGGED_JOBS = 100
 """This keeps a line of the log to about 2 KiB."""
-_CALL_TIMEOUT_SECONDS = 10
-"""How long the subscription's call timeout is used before it is read again."""
 
 listening: contextvars.ContextVar["BaseSubscriber | None"] = contextvars.ContextVar("listening", default=None)
 """The subscriber whose listener is running in this thread or task."""
@@ -80,7 +75,6 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         """It is draining, but its drain timeout has not started."""
         self._closing_listeners = 0
         """How many of its listeners are waiting for another subscriber to drain."""
-        self._call_timeout_expires = 0.0
 
     def _use_scheduler(self, scheduler: Scheduler) -> None:
         """Subscribers with the same scheduler share its slots. This must precede `_prepare`."""
@@ -153,17 +147,6 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
             stream.answer(push)
             return
         self._dispatcher.submit(stream, push)
-        may_time_out = not stream.is_worker and self._client._max_concurrency and self._dispatcher.member.waiting
-        if may_time_out and time.monotonic() >= self._call_timeout_expires:
-            self._call_timeout_expires = math.inf
-            _runtime.spawn(self._read_call_timeout(), self._die)
-
-    async def _read_call_timeout(self) -> None:
-        with contextlib.suppress(Error):
-            options = (await self._client._brokers.subscription(self._registration.queue, self.name)).options or {}
-            if seconds := duration_ms(options.get("call-timeout", "")) / 1000:
-                self._scheduler.set_call_timeout(self._dispatcher.member, seconds)
-        self._call_timeout_expires = time.monotonic() + _CALL_TIMEOUT_SECONDS
 
     def _run_push(self, push: Push) -> None:
         self._start(push, functools.partial(_runtime.loop().post, functools.partial(self._on_finished, push)))

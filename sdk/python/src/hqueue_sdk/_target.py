@@ -5,14 +5,13 @@ from typing import NamedTuple
 
 class Identity(NamedTuple):
     queue: str
-    cluster: str | None
-    """None if the broker is too old for `identify`."""
+    cluster: str
+    """Empty until a configured broker has answered."""
     created_ms: int | None
+    """When the queue was created, or None if it does not exist."""
 
     def matches(self, other: "Identity") -> bool:
-        if self.cluster and other.cluster:
-            return self.cluster == other.cluster
-        return self.created_ms is not None and self.created_ms == other.created_ms
+        return bool(self.cluster) and self.cluster == other.cluster
 
 
 class Target(NamedTuple):

@@ -23,7 +23,6 @@ def status_with(messages, is_exact=False, is_partial=False):
     ("first", "expected"),
     [
         pytest.param(status_with(3, is_partial=True), 7, id="partial"),
-        pytest.param(status_with(0), 7, id="inexact-zero-of-an-older-broker"),
         pytest.param(status_with(9), 9, id="upper-bound"),
         pytest.param(status_with(0, is_exact=True), 0, id="empty"),
     ],

@@ -2,7 +2,6 @@
 
 from collections import Counter
 
-import pytest
 from celery_rig import pools
 from helpers import fill, rows, wait, wait_until_consumed
 
@@ -49,14 +48,12 @@ def test_failures_are_shown_without_a_retry_or_a_dead_letter(shop, pool):
 
 
 @pools("prefork", "threads")
-@pytest.mark.parametrize(("details", "cause"), [("", ""), ("1", "; caused by: ConnectionRefusedError: port 5432")])
-def test_a_failure_is_shown_with_its_cause_only_on_request(shop, pool, monkeypatch, details, cause):
-    monkeypatch.setenv("HQUEUE_ERROR_DETAILS", details)
+def test_a_failure_is_shown_with_its_cause(shop, pool):
     shop.settings["broker_transport_options"] = {"partitions": 1}
     for how in ["wrap", "wrap and retry"]:
         shop.app.tasks["end"].delay(how)
     shop.worker(pool)
-    reason = f"RuntimeError: cannot save{cause}"
+    reason = "RuntimeError: cannot save; caused by: ConnectionRefusedError: port 5432"
     wait(lambda: [each["failed"] for each in shop.subscription().get("tasks", []) if each["topic"] == "end"] == [2])
     assert [error for _, _, error in states(shop)[:2]] == [reason, f"{reason} (Celery has sent a retry)"]
 

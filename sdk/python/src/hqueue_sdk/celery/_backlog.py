@@ -28,17 +28,12 @@ async def _count_once(queue: Queue) -> Backlog:
     named = _encode.string(_fields.QUEUE_STATUS_ARGS_QUEUE_NAME, queue.name)
     status: _decode.QueueStatus = await queue._brokers.call("queueStatus", _decode.struct(_decode.QueueStatus), named)
     subscription = next((each for each in status.subscriptions if each.name == SUBSCRIBER), None)
-    is_opening = subscription is not None and _is_partial(subscription)
+    is_opening = subscription is not None and subscription.lag_partial
     if is_opening or any(each.state == "offline" for each in status.partitions):
         raise BrokerError(f"the size of queue {queue.name!r} is unknown while a partition is offline", ErrorCode.OFFLINE)
     if subscription is None:
         return Backlog(sum(each.messages for each in status.partitions), status.delayed)
     return Backlog(subscription.lag_messages, status.delayed)
-
-
-def _is_partial(subscription: _decode.Subscription) -> bool:
-    """A broker before 0.1.5 says only that the lag is inexact. An inexact zero cannot be an upper bound."""
-    return subscription.lag_partial or (subscription.lag_messages == 0 and not subscription.lag_exact)
 
 
 async def purge(queue: Queue) -> int:

@@ -6,15 +6,10 @@ import click
 from celery.exceptions import ImproperlyConfigured
 from kombu.exceptions import OperationalError
 
-from _hqueue_celery_plugin import hqueue
-
 from .. import _decode
 from .._errors import Error
 from .._runtime import block_on
 from ._install import SCHEME
-
-# An editable installation keeps its entry point, which was this module's `hqueue` up to 0.1.5.
-__all__ = ["check_connection", "hqueue"]
 
 
 def check_connection(app: Any) -> None:

@@ -160,7 +160,7 @@ class Consumer:
             held.give_back()
             return False
         try:
-            received = _envelope.decode(held.message, self._channel, tag, held.job._is_marked_as_repeat)
+            received = _envelope.decode(held.message, self._channel, tag, held.message.may_have_run)
             self._check_due(held, received)
         except (Busy, Reject) as error:
             held.settle(error)

@@ -16,7 +16,7 @@ from ._unsettled import SWEEP_SECONDS
 
 
 def _pool_size(pool: Any) -> int:
-    """In earlier versions of Celery, `num_processes` counts only the greenlets that are running."""
+    """Before Celery 5.7, `num_processes` counts only the greenlets that are running."""
     size: int = pool._pool.size if pool.is_green and VERSION < (5, 7) else pool.num_processes
     return size
 

@@ -7,7 +7,7 @@ These are the keys of the backend's `OPTIONS` in the setting `TASKS`. A task is 
 - `connect`: a dict of the arguments of `hqueue_sdk.connect`, such as `{"url": "hqueue://broker:9190"}`. By default, they come from
   `HQUEUE_CONNECT` and the other variables.
 - `queue_prefix`: goes before each `queue_name` to give the name of the queue on the broker. By default, there is none.
-- `partitions`, `ttl`, `retry_for`, `arguments_by_name` and `context_per_thread`: as for `hqueue_sdk.tasks.Tasks`.
+- `partitions`, `ttl`, `retry_for` and `context_per_thread`: as for `hqueue_sdk.tasks.Tasks`.
 - `around` and `set_headers`: the hooks of `hqueue_sdk.tasks.Tasks`, as functions or their module paths.
 - `subscription`: a dict of the subscriber's options, such as `{"max-attempts": 5}`. They apply only when the subscriber is created.
 - `policies`: a dict from a task to its policy, such as `{"attempts": 3, "timeout": 60}`. `hqueue_sdk.tasks.Tasks.task` describes the keys,
@@ -17,11 +17,6 @@ These are the keys of the backend's `OPTIONS` in the setting `TASKS`. A task is 
   The task gets no arguments. The workers of its `queue_name` declare the schedule.
 - `imports`: a list of further modules that define tasks.
 - `outbox`: the alias of a PostgreSQL database, through whose outbox jobs are enqueued in the current transaction.
-- `arguments_by_position`: if true, a task with any decorator, such as `transaction.atomic`, gets the call as it was enqueued, so the
-  worker's `task_result.args` has its positional arguments. `enqueue` then checks the call only against the outer decorator. It excludes
-  `arguments_by_name`.
-- `uuid_ids`: if true, a result's id is a UUID of 32 digits, which fits a `UUIDField`. By default, it starts with `hq-any-` and has 39
-  characters.
 
 ## Enqueueing
 
@@ -29,7 +24,7 @@ These are the keys of the backend's `OPTIONS` in the setting `TASKS`. A task is 
 rules in `hqueue_sdk.tasks`. `aenqueue` holds no thread while it waits for the broker. With `outbox`, it uses Django's database thread.
 
 `run_after` makes a delayed put. A job's topic is the task's module path, and its value has the arguments by name, so `hqueue put` can
-enqueue a task too, also on a schedule. The result's id is in the job's header `django-task-id`.
+enqueue a task too, also on a schedule. The result's id starts with `hq-any-`, has 39 characters, and is in the job's header `django-task-id`.
 
 ## The worker
 
@@ -58,7 +53,7 @@ After `Busy`, `task_finished` has the status `READY`.
 `context.attempt` counts the retries. `hqueue_sdk.tasks.current_message().may_have_run` also covers repeats that count as no attempt.
 
 `context.task_result.id` is the id that `enqueue` returned. The result has the arguments by name in `kwargs`, unless a decorator needs their
-positions or `arguments_by_position` is set. It has no errors of earlier attempts.
+positions. It has no errors of earlier attempts.
 """
 
 # This module imports nothing from Django, which loads it before the task framework is ready.

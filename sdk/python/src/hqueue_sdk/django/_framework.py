@@ -19,7 +19,7 @@ def _import_supported() -> ModuleType:
     if importlib.util.find_spec(_PACKAGE) is None:
         raise ImproperlyConfigured(needed)
     package = importlib.import_module(_PACKAGE)
-    version = getattr(package, "__version__", "an older version")
+    version = getattr(package, "__version__", "an unnumbered version")
     if _PACKAGE == "django_tasks" and tuple(map(int, re.findall(r"\d+", version))) < _OLDEST_BACKPORT:
         raise ImproperlyConfigured(f"{needed}, but {version} is installed: run pip install 'django-tasks>=0.12'")
     return package

@@ -2,7 +2,6 @@
 
 import contextlib
 import contextvars
-import functools
 import os
 import socket
 import traceback
@@ -17,8 +16,7 @@ from django.utils import timezone
 from .._errors import Busy
 from .._message import Message
 from .._threads import logger
-from ..tasks import _fallback
-from ..tasks._listener import NO_HOOK, current_message, running_message
+from ..tasks._listener import NO_HOOK, current_message, running_message, unknown_task
 from ._framework import base, signals, tasks
 from ._lookup import ID_HEADER, arguments_of, find_task
 from ._result import TaskResult
@@ -52,10 +50,7 @@ class Listener:
     def __call__(self, message: Message) -> None:
         task = find_task(message.topic)
         if task is None:
-            raise _fallback.unknown_task(message)
-        _fallback.limit_attempts(functools.partial(self._handle, task), message, self._backend._settings.policies.get(message.topic))
-
-    def _handle(self, task: Any, message: Message) -> None:
+            raise unknown_task(message)
         # `using` validates the task again, which costs more than a short job.
         if (task.backend, task.queue_name) != (self._backend.alias, self._queue_name):
             task = task.using(backend=self._backend.alias, queue_name=self._queue_name)
@@ -66,7 +61,7 @@ class Listener:
             self._run(result)
 
     def _running(self, task: Any, message: Message) -> Any:
-        args, kwargs = arguments_of(task, self._backend._settings).decode(message.value, message.headers)
+        args, kwargs = arguments_of(task).decode(message.value, message.headers)
         now = timezone.now()
         return TaskResult(
             task=task,

@@ -11,7 +11,6 @@ from django.dispatch import Signal
 
 from ..tasks._arguments import Arguments, Headers
 from ._framework import base
-from ._settings import Settings
 
 ID_HEADER = "django-task-id"
 
@@ -37,19 +36,19 @@ def loaded_topics() -> list[str]:
     return [topic for topic in topics if find_task(topic) is not None]
 
 
-def arguments_of(task: Any, settings: Settings) -> Arguments:
-    return _arguments(task.module_path, task.func, task.takes_context, settings.arguments_by_name, settings.arguments_by_position)
+def arguments_of(task: Any) -> Arguments:
+    return _arguments(task.module_path, task.func, task.takes_context)
 
 
 @functools.cache
-def _arguments(topic: str, function: Callable[..., Any], takes_context: bool, by_name: bool, by_position: bool) -> Arguments:
+def _arguments(topic: str, function: Callable[..., Any], takes_context: bool) -> Arguments:
     """Django's own backends ignore annotations, and a task must get the same values from this one."""
-    return Arguments(topic, function, skips_first=takes_context, uses_annotations=False, by_name=by_name, by_position=by_position)
+    return Arguments(topic, function, skips_first=takes_context, uses_annotations=False)
 
 
-def encode_arguments(result: Any, settings: Settings, headers: Headers) -> tuple[bytes, Headers]:
+def encode_arguments(result: Any, headers: Headers) -> tuple[bytes, Headers]:
     """Takes the arguments of a TaskResult, which Django has normalized."""
-    return arguments_of(result.task, settings).encode(_with_text_keys(result.args), _with_text_keys(result.kwargs), headers)
+    return arguments_of(result.task).encode(_with_text_keys(result.args), _with_text_keys(result.kwargs), headers)
 
 
 def _with_text_keys(value: Any) -> Any:

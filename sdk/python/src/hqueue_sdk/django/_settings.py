@@ -34,9 +34,6 @@ class Settings:
     schedules: Mapping[str, Request] = field(default_factory=dict)
     around: Hook | str | None = None
     set_headers: SetHeaders | str | None = None
-    uuid_ids: bool = False
-    arguments_by_name: bool = False
-    arguments_by_position: bool = False
     context_per_thread: bool = False
 
     @classmethod
@@ -46,8 +43,6 @@ class Settings:
             raise ImproperlyConfigured(f"TASKS[{alias!r}] has the unknown option {unknown[0]!r}: expected one of {', '.join(known)}")
         if isinstance(options.get("imports"), str):
             raise ImproperlyConfigured(f"the option 'imports' of TASKS[{alias!r}] must be a list of modules")
-        if options.get("arguments_by_name") and options.get("arguments_by_position"):
-            raise ImproperlyConfigured(f"TASKS[{alias!r}] can have only one of the options 'arguments_by_name' and 'arguments_by_position'")
         for name in ("around", "set_headers"):
             if not (callable(options.get(name)) or isinstance(options.get(name), str | None)):
                 raise ImproperlyConfigured(f"the option {name!r} of TASKS[{alias!r}] must be a function or its module path")

@@ -1,7 +1,6 @@
 """The backend to name in the TASKS setting."""
 
 import dataclasses
-import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -12,7 +11,7 @@ from django.utils import timezone
 
 from .._message import Receipt
 from ..tasks import _outbox
-from ..tasks._request import NO_KEY, Request, invent_key, with_hook_headers
+from ..tasks._request import Request, invent_key, with_hook_headers
 from ._framework import backends, base, signals
 from ._key import current_key
 from ._lookup import ID_HEADER, encode_arguments, find_task, task_defined
@@ -66,7 +65,7 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
             raise ValueError(f"no worker could find this task: {task.module_path} must name the task, and not only its function")
         return TaskResult(
             task=task,
-            id=uuid.uuid4().hex if self._settings.uuid_ids else invent_key(),
+            id=invent_key(),
             status=base.TaskResultStatus.READY,
             enqueued_at=timezone.now(),
             started_at=None,
@@ -103,6 +102,6 @@ def _request(result: Any, settings: Settings) -> Request:
     if run_after is not None and timezone.is_naive(run_after):
         run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
     headers = with_hook_headers(load_hook(settings.set_headers), {ID_HEADER: result.id})
-    value, headers = encode_arguments(result, settings, headers)
-    key = current_key.get() or NO_KEY + result.id.removeprefix(NO_KEY)
+    value, headers = encode_arguments(result, headers)
+    key = current_key.get() or result.id
     return Request(task=task.module_path, value=value, key=key, headers=headers, deliver_at=run_after)

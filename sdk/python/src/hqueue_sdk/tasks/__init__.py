@@ -11,8 +11,8 @@ not among these:
   type. A `datetime` keeps its UTC offset, but not the name of its zone.
 
 A string, for example from another language, is also converted if its parameter has an annotation such as `UUID`, `date | None` or
-`list[Decimal]`. A string of another form stays a string, and with `Tasks(..., convert_strings=False)` all do. Annotations may be deferred,
-and may use names that are imported only for type checkers.
+`list[Decimal]`. A string of another form stays a string. Annotations may be deferred, and may use names that are imported only for type
+checkers.
 
 The job's header `python-arguments` carries the types and positions of the arguments. An argument that mixes these types, or one of them
 with strings, uses the header `python-argument-paths`.
@@ -29,8 +29,7 @@ A decorator below `@tasks.task` can add, read or replace arguments. How it gets 
    That applies to tenacity, backoff, wrapt and `sentry_sdk.trace`. `enqueue` checks the call against the outer decorator, and the worker
    warns if another decorator seems to miss a keyword.
 
-With `Tasks(..., arguments_by_name=True)`, the first case applies to all decorators. Otherwise, annotations do not convert the strings that
-are passed to a decorated task by position.
+Annotations do not convert the strings that are passed to a decorated task by position.
 
 Positional arguments are stored under the function's parameter names if the call fits those. Otherwise they are stored as a list under `*`,
 like the values of `*args`. If a decorator shifts the arguments, pass them by keyword to get the right names in a recording.

@@ -6,7 +6,7 @@ What that object cannot say is in a header, which most jobs do not need: `{"posi
   function's jobs have it.
 - `types` lists the arguments whose strings stand for another type, each by its name or by its index in `*args`.
 
-An argument that mixes such types, or one of them with strings, is in a second header, because a worker of 0.1.4 rejects paths in the first:
+An argument that mixes such types, or one of them with strings, is in a second header:
 `{"user": {"id": "UUID"}, "lines": [{"price": "Decimal"}], "pair": {"1": "date"}}`. An object there selects keys or indexes, and a list
 applies its only item to every index.
 """
@@ -64,29 +64,19 @@ class _Layout(NamedTuple):
 class Arguments:
     """Encodes and decodes the arguments of one function. With `skips_first`, the worker supplies the first one.
 
-    A function gets its arguments by name, unless one of its decorators may depend on their positions. `by_name` ignores the decorators,
-    and `by_position` assumes that every decorator depends on positions.
+    A function gets its arguments by name, unless one of its decorators may depend on their positions.
     """
 
-    def __init__(
-        self,
-        task: str,
-        function: Callable[..., Any],
-        *,
-        skips_first: bool = False,
-        uses_annotations: bool = True,
-        by_name: bool = False,
-        by_position: bool = False,
-    ) -> None:
+    def __init__(self, task: str, function: Callable[..., Any], *, skips_first: bool = False, uses_annotations: bool = True) -> None:
         self._task = task
         self._function = function
         self._declared = _signature(function, skips_first, follow_wrapped=True)
         self._names = _positional_names(self._declared)
-        self._wrapper = None if by_name else _wrapper_signature(function, skips_first)
+        self._wrapper = _wrapper_signature(function, skips_first)
         self._forwarding = Forwarding.EVERYTHING
-        self._sought = set() if by_position else keywords_sought(function)
+        self._sought = keywords_sought(function)
         if self._wrapper is not None:
-            self._forwarding = Forwarding.UNKNOWN if by_position else forwarding(function)
+            self._forwarding = forwarding(function)
             own = _positional_names(self._wrapper)
             self._names = own + [name for name in self._names[len(own) :] if name not in own]
         self._has_positional_only = any(each.kind is Parameter.POSITIONAL_ONLY for each in self._declared.parameters.values())
@@ -153,7 +143,7 @@ class Arguments:
         """One decorator may need positions and another names. The second would silently use its default."""
         for name in self._sought.intersection(positional):
             self._sought.discard(name)
-            text = "a decorator of task %s looks for %r in kwargs, but gets it by position: enqueue it by keyword, or set arguments_by_name"
+            text = "a decorator of task %s looks for %r in kwargs, but gets it by position: enqueue it by keyword"
             logger.warning(text, self._task, name)
 
     def _find_layout(self, count: int, *keywords: str) -> _Layout:

@@ -5,8 +5,6 @@ import enum
 import os
 from collections.abc import Iterator
 
-from ._programs import MARK_VARIABLE
-
 VARIABLE = "HQUEUE_WORKER_CHANNEL"
 SPARE_VARIABLE = "HQUEUE_WORKER_SPARE"
 """Unless this is empty, the child waits for `Order.BEGIN` before it attaches."""
@@ -89,17 +87,13 @@ class Channel:
             return None
         descriptor = int(os.environ.pop(VARIABLE))
         os.set_inheritable(descriptor, False)
-        # A supervisor of 0.1.4 does not mark its children.
-        channel = Channel(descriptor) if MARK_VARIABLE in os.environ else LegacyChannel(descriptor)
+        channel = Channel(descriptor)
         channel.is_spare = bool(os.environ.pop(SPARE_VARIABLE, ""))
         return channel
 
     def send(self, word: Word, text: str = "") -> None:
         """Does nothing if the other process has ended, which `receive` notices."""
-        self._write(f"{word.value} {text}")
-
-    def _write(self, message: str) -> None:
-        line = message.encode("unicode_escape") + b"\n"
+        line = f"{word.value} {text}".encode("unicode_escape") + b"\n"
         with contextlib.suppress(OSError):
             while line:
                 line = line[os.write(self.descriptor, line) :]
@@ -117,16 +111,3 @@ class Channel:
             # If the SDK is upgraded under a running command, new children may use words that their supervisor lacks.
             if word in _WORDS:
                 yield _WORDS[word], text
-
-
-class LegacyChannel(Channel):
-    """Leads to a supervisor of 0.1.4, which was already running when the SDK was upgraded.
-
-    Its only order is `STOP`, so a child has to retire by itself. It knows two messages, and would print any other.
-    """
-
-    def send(self, word: Word, text: str = "") -> None:
-        if word is Note.PRINT:
-            self._write(f"ready {text}")
-        elif word is Report.DUE:
-            self._write("retiring")

@@ -16,7 +16,7 @@ from .._message import Message
 from .._push import Push
 from . import _ports, _programs
 from ._alarm import Alarm
-from ._channel import Channel, LegacyChannel, Note, Order, Report
+from ._channel import Channel, Note, Order, Report
 from ._job_programs import JobPrograms
 from ._worker import Subscription, Worker
 
@@ -35,7 +35,7 @@ class Child:
         self._channel = channel
         self._worker = worker
         self._max_jobs = max_jobs
-        self._mark = os.environ.get(_programs.MARK_VARIABLE, "")
+        self._mark = os.environ[_programs.MARK_VARIABLE]
         self._job_programs = JobPrograms(channel)
         self._alarm = Alarm()
         self._finished = itertools.count(1)
@@ -137,10 +137,7 @@ class Child:
         self._is_due = True
         _runtime.log(level, "worker process %d ends after its other jobs, because %s", os.getpid(), reason)
         self._channel.send(Report.DUE)
-        if isinstance(self._channel, LegacyChannel):
-            self._worker.retire()
-        else:
-            self._set_paused(True)
+        self._set_paused(True)
 
     def _read(self) -> None:
         for word, text in self._channel.receive():

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from .. import _create, _put, _runtime
 from .._delivery import Batch
-from .._errors import Error, ErrorCode, NetworkError, UnsupportedError, has_code, is_transient
+from .._errors import Error, ErrorCode, NetworkError, has_code, is_transient
 from .._publish_call import Call, Numbering, Result
 from .._publisher import Lane, Publisher, copy_error
 from .._routes import Routes
@@ -195,7 +195,7 @@ class JobPublisher(Publisher):
         first = batch.senders[batch.part.start]
         if isinstance(error, _WithdrawnError):
             return True
-        if call.error and not call.is_single and (isinstance(error, UnsupportedError) or has_code(error, ErrorCode.TOO_LARGE)):
+        if call.error and not call.is_single and has_code(error, ErrorCode.TOO_LARGE):
             batch.can_share_call = False
             return False
         if not first.is_rechecked and (has_code(error, ErrorCode.NOT_FOUND) or (has_code(error, ErrorCode.INVALID) and not first.is_idempotent)):

@@ -1,6 +1,6 @@
 """Stores named jobs, on the I/O thread.
 
-Several jobs can share their first try. One that it has not stored continues alone, which also serves brokers that lack `publishNamedMany`.
+Several jobs can share their first try. One that it has not stored continues alone.
 """
 
 import asyncio

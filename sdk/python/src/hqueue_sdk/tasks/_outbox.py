@@ -28,7 +28,7 @@ _IDLE = 0
 
 
 class Outbox:
-    """Writes rows with one statement. It only warns if there is no transaction, because released programs may rely on that write."""
+    """Writes rows with one statement. It only warns if there is no transaction, because the job is still stored and runs."""
 
     _has_warned = False
 

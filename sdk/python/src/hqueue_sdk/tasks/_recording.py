@@ -3,13 +3,13 @@
 import itertools
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from datetime import datetime, timedelta
 from typing import Any
 
 from .. import _encode, _job_status, _put
 from .._errors import BrokerError, ErrorCode
-from .._message import Data, MessageId, Receipt, ReplacingReceipt, to_bytes
+from .._message import Data, MessageId, Receipt, to_bytes
 from .._named import IfPending
 from . import _arguments, _outbox
 from ._request import Request
@@ -100,7 +100,7 @@ class Recorder:
         first_content, first = self._firsts.setdefault(slot, (content, receipt))
         if content != first_content:
             raise BrokerError(f"the idempotency key {request.idempotency_key!r} was already used for a different job", ErrorCode.INVALID)
-        return first._replace(duplicate=first is not receipt)
+        return replace(first, duplicate=first is not receipt)
 
     async def aput(self, request: Request) -> Receipt:
         return self.put(request)
@@ -121,7 +121,7 @@ class Recorder:
         if pending and if_pending == "keep":
             return Receipt(0, None, duplicate=True, handle=pending)
         self._pending[slot] = handle
-        return (ReplacingReceipt if pending else Receipt)(0, None, handle=handle)
+        return Receipt(0, None, handle=handle, replaced=pending is not None)
 
     def cancel(self, name: str, key: Data | None) -> bool:
         _encode.text(0, "name", name)

@@ -13,7 +13,7 @@ from .._message import Data, to_bytes
 from .._named import IfPending, Naming
 
 NO_KEY = "hq-any-"
-"""A key with this prefix tells a broker that the job has none. One before 0.1.4 runs such jobs in parallel only because their keys differ."""
+"""A key with this prefix tells a broker that the job has none."""
 
 SetHeaders = Callable[[dict[str, str]], object]
 

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Container, Iterator
 
 from .. import _decode, _encode, _fields, _named
-from .._errors import Error, ErrorCode, UnsupportedError, has_code
+from .._errors import Error, ErrorCode, has_code
 from .._runtime import block_on
 from .._threads import logger
 from ._request import Request
@@ -88,7 +88,7 @@ class Declarations:
             self._compare(request, receipt.handle)
 
     def _compare(self, request: Request, handle: str | None) -> None:
-        """Warns once about each stored rule that differs. A broker before 0.1.6 cannot compare them."""
+        """Warns once about each stored rule that differs. After a failure, the next declaration compares them again."""
         try:
             stored = _different_rule(self._sender, request)
         except Error as error:
@@ -135,8 +135,6 @@ def report_stale(worker: Worker, sender: Sender, tasks: Container[str], unschedu
             is_declared = stored.name == task and stored.key == stored.topic
             if task not in tasks or (is_declared and task in unscheduled):
                 stale[task] += 1
-    except UnsupportedError:
-        return
     except Error as error:
         worker.check_running()
         logger.warning("cannot list the schedules of queue %r: %s", sender.name, error)

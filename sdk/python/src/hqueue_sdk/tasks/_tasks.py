@@ -47,8 +47,6 @@ class Tasks:
     - `set_headers` is called with an empty dict, and what it puts there becomes headers of the job. It runs in the caller's context at each
       `enqueue`, `aenqueue` and `job`, but not for the schedules that a worker declares. Headers from `using` have priority. A repeat with
       an idempotency key must get the same headers, apart from tracing headers.
-    - With `convert_strings=False`, a string stays a string even if its parameter is annotated as a UUID, a decimal, a date or a time.
-    - With `arguments_by_name`, a task's decorators get the arguments as keywords even if they may depend on positions.
     - With `context_per_thread`, a job sees the context variables that earlier jobs of its thread have set, such as a pushed Flask context.
 
     The async methods use no thread while they wait. If you cancel one, a call that was already sent may still take effect.
@@ -64,16 +62,12 @@ class Tasks:
         retry_for: float = DEFAULT_RETRY_SECONDS,
         around: Hook | None = None,
         set_headers: SetHeaders | None = None,
-        convert_strings: bool = True,
-        arguments_by_name: bool = False,
         dedup_window: float | timedelta | None = None,
         context_per_thread: bool = False,
     ) -> None:
         check_set_headers(set_headers)
         self._outlet = Outlet(Sender(queue, client, partitions, ttl, retry_for, dedup_window_ms(dedup_window)), client, set_headers)
         self._around = around
-        self._convert_strings = convert_strings
-        self._arguments_by_name = arguments_by_name
         self._context_per_thread = context_per_thread
         self._tasks: dict[str, Task[..., Any]] = {}
         self._policies: dict[str, Policy] = {}
@@ -160,8 +154,7 @@ class Tasks:
             if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise TypeError("a task must be a function that is not a generator; to name it, use task(name=...)")
             topic = function.__name__ if name is None else name
-            arguments = Arguments(topic, function, uses_annotations=self._convert_strings, by_name=self._arguments_by_name)
-            task = Task(self._outlet, function, topic, arguments)
+            task = Task(self._outlet, function, topic, Arguments(topic, function))
             task._request.check()
             if task.name in self._tasks:
                 raise ValueError(f"there is already a task named {task.name!r}: give one of them another name")
@@ -237,7 +230,7 @@ class Tasks:
         A scheduled job needs the `produce` grant, and a due one `consume` for the subscriber `tasks`.
 
         An invalid id raises the same errors as in `status`. It raises a `BrokerError` if the id belongs to a schedule, if the queue or a
-        grant is missing, or if the job is queued and the queue has had no worker yet. A broker up to 0.1.5 causes an `UnsupportedError`.
+        grant is missing, or if the job is queued and the queue has had no worker yet.
         """
         return self._outlet.target.cancel_job(job_id)
 
@@ -249,7 +242,7 @@ class Tasks:
         """Asks what has become of a job, by the `job_id` of its receipt or message. Any process with the `produce` grant can call it.
 
         A malformed id raises a `BrokerError` with the code `INVALID`, and an empty one `ValueError`. None, which is the id of a receipt
-        from a transaction, raises `TypeError`. A broker up to 0.1.4 causes an `UnsupportedError`.
+        from a transaction, raises `TypeError`.
         """
         return self._outlet.target.status(job_id)
 

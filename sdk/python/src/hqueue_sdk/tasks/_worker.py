@@ -235,7 +235,7 @@ class Worker:
         return {name: policy for name, policy in main._registration.separate_tasks().items() if (subscription, name) not in self._separate}
 
     def _attach_separate_tasks(self, subscription: Subscription) -> None:
-        """This follows the main attachment, whose reply says whether the broker can keep tasks apart."""
+        """This follows the main attachment, which each of these accompanies."""
         for name, policy in self._unattached_tasks(subscription).items():
             scheduler = self._task_schedulers.setdefault(policy, Scheduler(policy.slots))
             separate = replace(subscription, tasks={name: policy}, scheduler=scheduler, main=self._attached[subscription])

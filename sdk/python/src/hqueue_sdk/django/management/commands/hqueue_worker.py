@@ -141,7 +141,7 @@ def _check_schedules(backend: HQueueBackend) -> None:
         if backend.queues and task.queue_name not in backend.queues:
             raise CommandError(f"TASKS[{backend.alias!r}] has a schedule for {topic}, but not its queue {task.queue_name!r}")
         try:
-            arguments_of(task, backend._settings).encode((), {})
+            arguments_of(task).encode((), {})
         except TypeError as error:
             raise CommandError(f"a schedule passes no arguments: {error}") from None
 
