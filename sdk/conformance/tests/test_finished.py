@@ -64,7 +64,7 @@ def test_each_new_stream_gets_the_results_of_the_lost_ones(scripted: ScriptedBro
     assert len(stream.finished) == 5, "the consumed messages of a partition and epoch share an entry"
     [reason] = [each[idl.FINISHED_JOBS_REASON] for each in stream.finished if each.get(idl.FINISHED_JOBS_FAILURE) == FAILED]
     assert len(reason) <= 256
-    assert re.search("failed é+$", reason.decode())
+    assert re.search("failed é+…é+cause$", reason.decode())
 
     stream.run({0: "first"})
     wait("the repeat, which only the broker may skip", lambda: worker.values("done").count("first") == 2)
