@@ -75,7 +75,7 @@ def test_settings_may_open_a_port_change_the_directory_and_handle_signals(hqueue
             worker.kill()
     assert (data / result_id).read_text() == "[] {'to': 'ann'}"
     assert (data / "signal-15").exists()
-    assert f"hq-any-{result_id}" in hqueue_broker.run("scan", "default", "--format", "json")
+    assert f'"hq-key":"{result_id}"' in hqueue_broker.run("scan", "default", "--format", "json")
 
 
 def test_in_process_loads_the_application_once(hqueue_broker, tmp_path):
