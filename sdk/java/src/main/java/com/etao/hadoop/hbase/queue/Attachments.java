@@ -47,7 +47,6 @@ final class Attachments {
   private final Map<String, String> aliases = new HashMap<>();
   private Set<String> lastOwners = Collections.emptySet();
   private HQueueException lastError;
-  private boolean hasMetTaskBroker;
   private boolean detached;
   private boolean closed;
 
@@ -113,11 +112,6 @@ final class Attachments {
 
   String workerId() {
     return registration.workerId;
-  }
-
-  /** Whether any broker so far has followed the list of tasks. */
-  synchronized boolean hasMetTaskBroker() {
-    return hasMetTaskBroker;
   }
 
   synchronized State state() {
@@ -258,7 +252,6 @@ final class Attachments {
     if (isMain) {
       LOG.info("{} is attached to {}", label, address);
     }
-    hasMetTaskBroker |= stream.knowsTasks;
     stream.warnings.stream().filter(logged::isNewWarning).forEach(warning -> LOG.warn("{}: {}", label, warning));
     notifyAll();
     return true;

@@ -1,6 +1,5 @@
 package com.etao.hadoop.hbase.queue;
 
-import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
@@ -11,7 +10,7 @@ import java.util.concurrent.CompletionException;
 /** Opens the carriers of a client's streams, and keeps track of the connections that they can share. Thread-safe. */
 final class Carriers {
   final Workers threads = new Workers("subscriber");
-  /** The connection that takes new channels, by address and expected cluster id. It completes with null if there is none to share. */
+  /** The connection that takes new channels, by address and expected cluster id. */
   private final Map<List<String>, CompletableFuture<Multiplexer>> current = new HashMap<>();
 
   Carrier dedicated(Dialer dialer, String address) throws HQueueException {
@@ -19,8 +18,8 @@ final class Carriers {
   }
 
   /**
-   * Returns a channel, or a whole connection if the broker is too old. Subscribers that come at the same time wait for one attempt to
-   * connect. {@code clusterId} is what the dialer expects, or null for a configured address.
+   * Returns a channel of a shared connection. Subscribers that come at the same time wait for one attempt to connect.
+   * {@code clusterId} is what the dialer expects, or null for a configured address.
    */
   Carrier shared(Dialer dialer, String address, String clusterId) throws HQueueException {
     List<String> key = Arrays.asList(address, clusterId);
@@ -45,7 +44,7 @@ final class Carriers {
   }
 
   private static boolean isSpent(CompletableFuture<Multiplexer> attempt) {
-    return attempt.isDone() && (attempt.isCompletedExceptionally() || attempt.join() == null || attempt.join().isRetired());
+    return attempt.isDone() && (attempt.isCompletedExceptionally() || attempt.join().isRetired());
   }
 
   /** The dialer's timeouts bound the wait. */
@@ -74,10 +73,7 @@ final class Carriers {
       attempt.complete(shared);
       return channel;
     } catch (HQueueException | RuntimeException | Error error) {
-      if (connection != null && HQueueException.of(error).getCode() == Code.UNSUPPORTED) {
-        attempt.complete(null);
-        return new DedicatedCarrier(connection, threads);
-      } else if (connection != null) {
+      if (connection != null) {
         connection.close();
       }
       attempt.completeExceptionally(error);

@@ -12,14 +12,13 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
-import java.util.function.LongSupplier;
 import java.util.function.Predicate;
 
 /** Runs the pushes of all of a slot group's streams, a limited number at a time, and keeps conflicting ones apart. Thread-safe. */
 final class Dispatcher {
   private static final Log LOG = new Log(HQueueSubscriber.class);
   static final int MAX_CONCURRENCY = Replies.ALL_SLOTS;
-  /** How long a message may wait for a thread, or behind the other messages of its push, if the broker can take it back. */
+  /** How long a message may wait for a thread, or behind the other messages of its push, before it goes back to the broker. */
   private static final long SLOW_MS = 200;
   private static final long SWEEP_MS = SLOW_MS / 4;
   /** The workers of all subscribers that wait in an application's executor. Executors can wrap each other, so they are not told apart. */
@@ -30,7 +29,6 @@ final class Dispatcher {
   final GivenUpJobs givenUp;
   private final Handler handler;
   private final Subscription subscription;
-  private final LongSupplier waitLimitMs;
   private final Ledger ledger = new Ledger();
   /** Bounded by the brokers, each of which sends at most {@code concurrency} pushes. */
   private final Deque<Push> waiting = new ArrayDeque<>();
@@ -50,7 +48,6 @@ final class Dispatcher {
     this.handler = handler;
     this.subscription = subscription;
     pool = subscription.usesClientThreads() ? queue.client.listeners : new ListenerPool(Integer.MAX_VALUE);
-    waitLimitMs = new WaitLimit(queue, subscription.name);
     concurrency = subscription.concurrency;
     givenUp = new GivenUpJobs(label, pool, this::slots, onHung);
   }
@@ -130,34 +127,22 @@ final class Dispatcher {
   private void sweep() {
     synchronized (pool) {
       isSweepScheduled = false;
-      running.values().stream().filter(push -> push.stream.isWorker && push.isAwaited() && !push.isSlow && isDue(push, SLOW_MS)).forEach(Push::split);
+      running.values().stream().filter(push -> push.isAwaited() && !push.isSlow && isDue(push)).forEach(Push::split);
       Set<Replies> declining = new HashSet<>();
       for (Push push : new ArrayList<>(waiting)) {
-        if (push.stream.isWorker) {
-          if (!push.messages.isEmpty() && isDue(push, SLOW_MS) && waiting.remove(push)) {
-            giveBack(push, declining.add(push.stream));
-          }
-        } else if (isHeldUp() && isDue(push, waitLimitMs.getAsLong()) && waiting.remove(push)) {
-          finish(push);
-          if (workers == 0) {
-            pool.noteStarved(this, push.sinceMs);
-          }
+        if (!push.messages.isEmpty() && isDue(push) && waiting.remove(push)) {
+          giveBack(push, declining.add(push.stream));
         }
       }
     }
   }
 
-  private boolean isDue(Push push, long limitMs) {
-    boolean isDue = Threads.nowMs() - push.sinceMs >= limitMs;
+  private boolean isDue(Push push) {
+    boolean isDue = Threads.nowMs() - push.sinceMs >= SLOW_MS;
     if (!isDue) {
       scheduleSweep();
     }
     return isDue;
-  }
-
-  /** Whether a push is waiting because of the pool's limit. */
-  private boolean isHeldUp() {
-    return pool.isExhausted() && waiting.size() > idleWorkers();
   }
 
   /** {@code isFirst} is false if this sweep has already counted the running pushes of the stream. */
@@ -305,8 +290,7 @@ final class Dispatcher {
     synchronized (pool) {
       ledger.update(stream, cancelled, moved);
       finishWaiting(Push::mustStop);
-      // Any other listener may finish, or one that is slower than the call timeout would never succeed.
-      if (stream.isWorker && !cancelled.isEmpty()) {
+      if (!cancelled.isEmpty()) {
         noteGivenUp(true);
         running.forEach((thread, push) -> {
           if (cancelled.contains(push.id) && (push.isOrphan() || push.stream == stream)) {
@@ -318,7 +302,7 @@ final class Dispatcher {
   }
 
   private void noteGivenUp(boolean isCancelled) {
-    running.values().stream().filter(push -> push.stream.isWorker && push.job.isAbandoned).forEach(push -> givenUp.add(push, isCancelled));
+    running.values().stream().filter(push -> push.job.isAbandoned).forEach(push -> givenUp.add(push, isCancelled));
   }
 
   /** {@code isOrderly} says that the broker has closed the stream without an error. */

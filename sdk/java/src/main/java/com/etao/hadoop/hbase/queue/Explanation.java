@@ -48,7 +48,7 @@ public final class Explanation {
     return subscribers;
   }
 
-  /** The state that {@link Queue#getJobStatus} reports without a subscriber, or null from a broker up to 0.1.4. */
+  /** The state that {@link Queue#getJobStatus} reports without a subscriber. */
   public String getOutcome() {
     return outcome;
   }

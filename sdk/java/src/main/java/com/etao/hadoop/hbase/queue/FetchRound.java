@@ -11,7 +11,7 @@ final class FetchRound {
   private static final int PARTITION_MESSAGES = 20_000;
   private static final int PARTITION_BYTES = 2 << 20;
   private static final int ROUND_BYTES = 8 << 20;
-  /** Large messages and older brokers exceed the requested size. No further reply is read beyond this one. */
+  /** Large messages exceed the requested size. No further reply is read beyond this one. */
   private static final long MAX_BYTES = 2L * ROUND_BYTES;
 
   /** Each partition that was answered is in one of these. */

@@ -9,8 +9,6 @@ import org.apache.thrift.protocol.TProtocolException;
 public final class Fetched {
   /** The subscriber's position, if the fetch named one. */
   MessageID committed;
-  /** False if the broker is too old to detect gaps. */
-  boolean hasMark;
   int partitionCount;
   private List<Message> messages = Collections.emptyList();
   private Bookmark next;
@@ -24,7 +22,7 @@ public final class Fetched {
   static Fetched read(Decoder in, Bookmark from) throws TException {
     Fetched fetched = new Fetched();
     MessageID next = null;
-    long mark = 0;
+    long mark = Bookmark.UNKNOWN;
     while (in.nextField()) {
       switch (in.field()) {
         case FieldIds.FETCHED_MESSAGES: fetched.messages = Collections.unmodifiableList(in.list(Message::read)); break;
@@ -40,8 +38,7 @@ public final class Fetched {
     if (next == null) {
       throw new TProtocolException("the reply to a fetch lacks its next id");
     }
-    fetched.hasMark = mark > 0;
-    fetched.next = from.moveTo(next, Math.max(mark, Bookmark.UNKNOWN));
+    fetched.next = from.moveTo(next, mark);
     return fetched;
   }
 

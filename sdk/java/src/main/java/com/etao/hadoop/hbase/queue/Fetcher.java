@@ -49,7 +49,6 @@ public final class Fetcher {
   /** How many partitions have been asked since one had messages. */
   private long emptyReplies;
   private int knownPartitions = Integer.MAX_VALUE;
-  private boolean hasWarned;
 
   Fetcher(HQueue queue, Scan scan) {
     if (scan.start != null || scan.stop != null) {
@@ -189,10 +188,6 @@ public final class Fetcher {
       results.add(fetched);
     }
     knownPartitions = partitions;
-    if (!hasWarned && round.replies.values().stream().anyMatch(fetched -> !fetched.hasMark)) {
-      hasWarned = true;
-      LOG.warn("a broker of queue {} is too old to report expired messages and the end of a partition", queue.name);
-    }
     return results;
   }
 

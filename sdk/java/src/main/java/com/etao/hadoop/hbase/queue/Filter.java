@@ -43,7 +43,7 @@ final class Filter {
     return prefixes.isEmpty() && headers.isEmpty();
   }
 
-  /** An older broker would ignore the filter, so it is sent under a name that such a broker rejects. */
+  /** The methods that accept a filter have their own names. */
   String method(String name) {
     return isEmpty() ? name : name + "Filtered";
   }

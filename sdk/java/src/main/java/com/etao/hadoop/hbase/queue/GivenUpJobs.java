@@ -35,7 +35,7 @@ final class GivenUpJobs {
     long runningMs = Threads.nowMs() - push.sinceMs;
     Message job = push.current();
     String task = push.currentTask();
-    if (isCancelled && push.isLastAttempt()) {
+    if (isCancelled && push.isLastAttempt) {
       LOG.error("{}: a job was given up on its last attempt after {} ms: task {}, partition {}, id {} (job {})",
           label, runningMs, task, push.partition, job.getId(), job.jobId());
     } else {

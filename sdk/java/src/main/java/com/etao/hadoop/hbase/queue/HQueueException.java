@@ -44,7 +44,7 @@ public final class HQueueException extends IOException {
     TIMEOUT(0),
     /** The broker's certificate is not trusted, or the broker rejected the client's. */
     UNTRUSTED(0),
-    /** The broker is too old for this operation. */
+    /** The broker does not know a method that the operation needs, and has to be upgraded. */
     UNSUPPORTED(0),
     /** The queue, producer or scanner has been closed. */
     CLOSED(0),

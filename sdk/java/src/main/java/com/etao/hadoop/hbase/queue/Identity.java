@@ -1,13 +1,12 @@
 package com.etao.hadoop.hbase.queue;
 
-import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import org.apache.thrift.TException;
 
 /** The installation that a connection leads to. Behind NAT or a tunnel, an address that a broker has named may lead to another one. */
 final class Identity {
   static final Identity UNKNOWN = new Identity(null, null);
 
-  /** Null if the broker is too old to say. */
+  /** Null only in {@link #UNKNOWN}. */
   final String clusterId;
   /** When the queue was created, or null if that is unknown. */
   final Long createdMs;
@@ -18,20 +17,11 @@ final class Identity {
   }
 
   static Identity of(Caller connection, String queue) throws HQueueException {
-    try {
-      return connection.call("identify", out -> out.string(FieldIds.IDENTIFY_ARGS_QUEUE_NAME, queue), Identity::read);
-    } catch (HQueueException error) {
-      if (error.getCode() != Code.UNSUPPORTED) {
-        throw error;
-      }
-      return new Identity(null, connection.call("describeQueue",
-          out -> out.string(FieldIds.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, queue),
-          in -> in.only(FieldIds.QUEUE_DESCRIPTION_CREATED_MS, Decoder::i64)));
-    }
+    return connection.call("identify", out -> out.string(FieldIds.IDENTIFY_ARGS_QUEUE_NAME, queue), Identity::read);
   }
 
   private static Identity read(Decoder in) throws TException {
-    String clusterId = "";
+    String clusterId = null;
     Long createdMs = null;
     while (in.nextField()) {
       switch (in.field()) {
@@ -40,11 +30,11 @@ final class Identity {
         default: in.skip();
       }
     }
-    return new Identity(clusterId.isEmpty() ? null : clusterId, createdMs);
+    return new Identity(clusterId, createdMs);
   }
 
   boolean matches(Identity other) {
-    return clusterId != null && other.clusterId != null ? clusterId.equals(other.clusterId) : createdMs != null && createdMs.equals(other.createdMs);
+    return clusterId != null && clusterId.equals(other.clusterId);
   }
 
   /** Whether the queue has been dropped and created again since an earlier identity was read. */

@@ -6,10 +6,7 @@ import java.util.Locale;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/**
- * The text that identifies a job within its queue, as sdk/protocol.md specifies it. Its accessors are not named like bean getters, so that a
- * JSON library does not add it to a message or a receipt.
- */
+/** The text that identifies a job within its queue, as sdk/protocol.md specifies it. */
 final class JobIds {
   private static final String STAMP_HEADER = "hq-delayed";
   private static final Pattern STAMP = Pattern.compile("(?<handle>[0-9a-f]{12}(?<partition>[0-9a-f]{4})[0-9a-f]{16})(?:\\.0*(?<index>[0-9]{1,10}))?");

@@ -11,13 +11,10 @@ final class JobPublisher extends Publisher<JobPut> {
   private static final int BATCHES_PER_STAY = 8;
   /** Another job's frozen owner can silence the call that a job waits behind, and then its own. It must still have time for a repeat. */
   private static final long SHARING_MS = 3L * Silence.FIRST_PATIENCE_MS;
-  /** How long it takes to notice that a broker has been upgraded. */
-  private static final long RECHECK_MS = 60_000;
 
   private final JobSender sender;
   /** Carries the first tries of concurrent named enqueues. */
   private final Owner sharedByNames = new Owner("");
-  private long lacksNamedManyUntilMs;
   private int stays;
 
   JobPublisher(JobSender sender, Routes routes) {
@@ -47,7 +44,7 @@ final class JobPublisher extends Publisher<JobPut> {
   /** A lane for the requests of one enqueue that have no number. A configured broker forwards them. */
   private Lane laneFor(JobPut put) {
     long nowMs = Threads.nowMs();
-    boolean shares = put.submitter != null && put.options.naming != null && nowMs >= lacksNamedManyUntilMs
+    boolean shares = put.submitter != null && put.options.naming != null
         && Math.min(put.repeatForMs(), put.deadlineMs - nowMs) > SHARING_MS;
     Lane lane = new Lane();
     lane.dedicated = shares ? sharedByNames : new Owner("");
@@ -79,11 +76,6 @@ final class JobPublisher extends Publisher<JobPut> {
         JobSender.fail(batch.rest.entries, batch.error);
       }
       return null;
-    }
-    if (first.awaitsOwnCall) {
-      first.awaitsOwnCall = false;
-      first.deadlineMs = nowMs + sender.retryForMs;
-      batch.deadlineMs = first.deadlineMs;
     }
     return first.isNumbered() ? super.prepare(batch) : first.request(batch.partition);
   }
@@ -167,10 +159,6 @@ final class JobPublisher extends Publisher<JobPut> {
 
   @Override
   boolean recover(Lane lane, Batch<JobPut> batch) {
-    if (batch.failedWith(Code.UNSUPPORTED) && batch.entries.get(0).options.naming != null) {
-      lacksNamedManyUntilMs = Threads.nowMs() + RECHECK_MS;
-      batch.entries.get(0).awaitsOwnCall = true;
-    }
     // The queue may have been created again, with fewer partitions.
     boolean isRefused = batch.failedWith(Code.NOT_FOUND) || (batch.failedWith(Code.INVALID) && batch.partition != PutOptions.ANY_PARTITION);
     boolean isFirstRefusal = false;

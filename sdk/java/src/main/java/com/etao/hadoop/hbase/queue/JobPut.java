@@ -38,8 +38,6 @@ public final class JobPut {
   JobPublisher publisher;
   short partition;
   boolean wasRefused;
-  /** The broker takes named jobs only one by one, so the retry time starts again with this job's turn. */
-  boolean awaitsOwnCall;
 
   // The monitor guards these.
   private boolean isInFlight;

@@ -5,8 +5,6 @@ final class JobState {
   /** The broker no longer waits for the answer. */
   volatile boolean isAbandoned;
   volatile boolean isStopping;
-  /** Null unless the broker applies the policies of this worker's tasks. */
-  Boolean isLastAttempt;
   /** True unless the broker says otherwise. */
   boolean mayHaveRun = true;
 }

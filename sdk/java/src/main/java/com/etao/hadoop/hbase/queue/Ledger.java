@@ -108,11 +108,11 @@ final class Ledger {
       }
     }
     for (Push push : awaited(stream, which)) {
-      if (stream.isWorker && push.isStarted) {
+      if (push.isStarted) {
         push.dropUnstarted();
         orphans.add(push, false);
       } else {
-        push.isGivenBack = stream.isWorker;
+        push.isGivenBack = true;
         push.job.isAbandoned = true;
       }
     }

@@ -114,7 +114,7 @@ public final class Message {
 
   /**
    * Whether this message may have run before, for example on a worker that crashed, which need not count as an attempt. It can be true for
-   * a first run, and always is for a message that was not pushed or that came from a broker up to 0.1.4.
+   * a first run, and always is for a message that was not pushed.
    */
   public boolean mayHaveRun() {
     return job == null || job.mayHaveRun;
@@ -128,15 +128,6 @@ public final class Message {
   /** Whether the subscriber began to drain while the listener ran. A long job can throw {@link BusyException} to leave it to another worker. */
   public boolean isStopping() {
     return job != null && job.isStopping;
-  }
-
-  /**
-   * Whether the broker that pushed this job applies its task's policy. It is public only because the task layer is another package.
-   *
-   * @hidden
-   */
-  public boolean isUnderTaskPolicy() {
-    return job != null && job.isLastAttempt != null;
   }
 
   void setJob(JobState job) {

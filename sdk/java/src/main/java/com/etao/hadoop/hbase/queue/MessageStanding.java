@@ -81,7 +81,7 @@ public final class MessageStanding {
     return letterId;
   }
 
-  /** The state of its {@link JobStatus}, or null from a broker up to 0.1.4. */
+  /** The state of its {@link JobStatus}. */
   public String getOutcome() {
     return outcome;
   }

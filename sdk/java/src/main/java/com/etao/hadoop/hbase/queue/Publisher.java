@@ -43,8 +43,6 @@ abstract class Publisher<T> {
     final String address;
     final Deque<Lane> ready = new ArrayDeque<>();
     int calls;
-    /** Set while the broker is known to have no method for several requests. */
-    boolean sendsSingly;
 
     Owner(String address) {
       this.address = address;
@@ -69,7 +67,7 @@ abstract class Publisher<T> {
     private boolean takeFrom(Lane lane) {
       for (Iterator<Batch<T>> rest = lane.batches.iterator(); rest.hasNext() && (lane.sent.isEmpty() || lane.dedicated != null);) {
         Batch<T> batch = rest.next();
-        if (!batches.isEmpty() && (owner.sendsSingly || bytes + batch.bytes > CALL_BYTES)) {
+        if (!batches.isEmpty() && bytes + batch.bytes > CALL_BYTES) {
           return !lane.sent.isEmpty();
         }
         Encoder.Fields request = prepare(batch);
@@ -100,9 +98,7 @@ abstract class Publisher<T> {
       // A callback that blocks must not keep the messages in memory.
       requests = null;
       guarded(() -> {
-        boolean lacksMethod = batches.size() > 1 && batches.get(0).failedWith(Code.UNSUPPORTED);
-        sources.forEach(lane -> advance(lane, lacksMethod));
-        owner.sendsSingly = (owner.sendsSingly || lacksMethod) && !owner.ready.isEmpty();
+        sources.forEach(Publisher.this::advance);
         owner.calls--;
         changed.add(owner);
       });
@@ -227,7 +223,7 @@ abstract class Publisher<T> {
   }
 
   /** Settles the batches that a lane had in flight, or arranges another attempt if one can help. */
-  private void advance(Lane lane, boolean lacksMethod) {
+  private void advance(Lane lane) {
     boolean isStored = true;
     boolean hasFailed = false;
     long leftMs = 0;
@@ -241,7 +237,7 @@ abstract class Publisher<T> {
       batch.wasUnanswered |= error.mayHaveTakenEffect();
       batch.mayBeStored |= batch.wasUnanswered;
       batch.silences += error.isTimeout() ? 1 : 0;
-      if (recover(lane, batch) || lacksMethod || split(lane, batch)) {
+      if (recover(lane, batch) || split(lane, batch)) {
         continue;
       }
       // A refusal fails the later requests of its key. If they were retried, a full queue would refuse one of them after each pause.

@@ -45,6 +45,8 @@ final class Push {
   /** Its listener takes all messages at once. */
   boolean isBatch;
   boolean runsTasks;
+  /** A failure is final. The broker says so only to a worker that runs tasks. */
+  boolean isLastAttempt;
   boolean isStarted;
   boolean isSlow;
   boolean isGivenBack;
@@ -76,7 +78,7 @@ final class Push {
         case FieldIds.PUSH_ATTEMPT: attempt = in.i32(); break;
         case FieldIds.PUSH_ORDERING: push.ordering = in.string(); break;
         case FieldIds.PUSH_MESSAGES: push.messages = in.list(Message::read); break;
-        case FieldIds.PUSH_LAST_ATTEMPT: push.job.isLastAttempt = in.bool(); break;
+        case FieldIds.PUSH_LAST_ATTEMPT: push.isLastAttempt = in.bool(); break;
         case FieldIds.PUSH_EPOCH: push.epoch = in.i64(); break;
         case FieldIds.PUSH_MAY_HAVE_RUN: push.job.mayHaveRun = in.bool(); break;
         default: in.skip();
@@ -104,10 +106,6 @@ final class Push {
     return new String(current().getTopic(), UTF_8);
   }
 
-  boolean isLastAttempt() {
-    return Boolean.TRUE.equals(job.isLastAttempt);
-  }
-
   boolean isConsumed() {
     return consumed == end;
   }
@@ -130,8 +128,7 @@ final class Push {
    * wake from a freeze before the stream's threads do.
    */
   boolean checkLease() {
-    Lease lease = stream.lease;
-    if (lease != null && !lease.isValid()) {
+    if (!stream.lease.isValid()) {
       isGivenBack = true;
       return false;
     }
@@ -244,7 +241,7 @@ final class Push {
       return;
     }
     failure = FAILED;
-    if (isLastAttempt()) {
+    if (isLastAttempt) {
       FINAL_FAILURES.error(FAILED_FOR_GOOD, currentTask(), partition, current().getId(), current().jobId(), reason);
     }
   }
@@ -257,7 +254,7 @@ final class Push {
     trace = null;
     try {
       String text = String.valueOf(failure == FAILED ? error.toString() : error.getMessage());
-      reason = Reasons.fit(failure == BUSY ? text : Reasons.of(text, error), MAX_REASON_BYTES);
+      reason = Reasons.fit(failure == BUSY ? text : Reasons.withCauses(text, error), MAX_REASON_BYTES);
       trace = failure == BUSY ? null : StackTrace.of(error);
       if (failure != BUSY && !(job.isAbandoned && error instanceof InterruptedException)) {
         logFailure(error);
@@ -269,7 +266,7 @@ final class Push {
 
   private void logFailure(Throwable error) {
     Message failed = messages.get(consumed);
-    if (runsTasks && !job.isAbandoned && (failure == REJECTED || isLastAttempt())) {
+    if (runsTasks && !job.isAbandoned && (failure == REJECTED || isLastAttempt)) {
       FINAL_FAILURES.errorOnThisThread(FAILED_FOR_GOOD, currentTask(), partition, failed.getId(), failed.jobId(), reason, error);
     } else {
       LOG.warn("the listener failed on partition {}, id {} (job {})", partition, failed.getId(), failed.jobId(), error);

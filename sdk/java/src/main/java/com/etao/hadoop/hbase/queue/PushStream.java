@@ -15,11 +15,8 @@ final class PushStream implements AutoCloseable {
   /** The broker's advertised address, which may differ from the dialed one. */
   String address = "";
   final Identity identity;
-  /** Null if the broker is too old to say. */
   String queueId;
   List<String> warnings = Collections.emptyList();
-  boolean knowsTasks;
-  boolean knowsSlots;
   /** The concurrency that the broker asked for when the stream began, or 0. */
   private int connections;
   private int heartbeatMs = 1000;
@@ -46,13 +43,10 @@ final class PushStream implements AutoCloseable {
         case FieldIds.ATTACHED_QUEUE_ID: queueId = in.string(); break;
         case FieldIds.ATTACHED_WARNINGS: warnings = in.list(Decoder::string); break;
         case FieldIds.ATTACHED_CONNECTIONS: connections = in.i32(); break;
-        case FieldIds.ATTACHED_WORKER: replies.isWorker = in.bool(); break;
-        case FieldIds.ATTACHED_KNOWS_TASKS: knowsTasks = in.bool(); break;
-        case FieldIds.ATTACHED_SLOTS: knowsSlots = in.i32() > 0; break;
         default: in.skip();
       }
     }
-    replies.lease = replies.isWorker ? new Lease(heartbeatMs, createdMs) : null;
+    replies.lease = new Lease(heartbeatMs, createdMs);
     carrier.beginStream(heartbeatMs);
     return this;
   }
@@ -77,9 +71,7 @@ final class PushStream implements AutoCloseable {
     };
     try {
       dispatcher.suggestConcurrency(connections);
-      if (replies.isWorker) {
-        dispatcher.orphans().introduce(replies, registered);
-      }
+      dispatcher.orphans().introduce(replies, registered);
       carrier.serve(replies, in -> {
         readFrame(in, dispatcher, ownersChanged).forEach(dispatcher::submit);
         return farewell;

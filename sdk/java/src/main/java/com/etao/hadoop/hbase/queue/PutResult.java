@@ -47,12 +47,14 @@ public final class PutResult {
     return handle;
   }
 
-  /**
-   * The job id of the first message, for {@link Queue#getJobStatus}. It can be stored, logged or put in a URL. It is no bean getter, so a JSON
-   * library leaves it out.
-   */
+  /** The job id of the first message, for {@link Queue#getJobStatus}. It can be stored, logged or put in a URL. */
   public String jobId() {
     return handle != null ? handle : JobIds.ofStored(partition, getId());
+  }
+
+  /** Returns {@link #jobId}. This getter makes the id a part of the receipt's JSON. */
+  public String getJobId() {
+    return jobId();
   }
 
   /** The result for one message of a producer's batch. */

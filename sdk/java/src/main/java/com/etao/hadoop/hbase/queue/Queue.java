@@ -81,7 +81,7 @@ public interface Queue extends Closeable {
 
   /**
    * Asks what has become of a message, by its {@link PutResult#jobId job id}, and retries during an outage. The produce grant is enough.
-   * It fails with {@code INVALID} if the id is malformed, and with {@code UNSUPPORTED} at a broker up to 0.1.4.
+   * It fails with {@code INVALID} if the id is malformed.
    *
    * @param subscriber null selects the one that is furthest from finishing the message
    */

@@ -7,17 +7,10 @@ final class Reasons {
   /** More would not fit into a reason. This also ends a chain that is a cycle. */
   private static final int MAX_CAUSES = 15;
   private static final String GAP = "\u2026";
-  /** Details are opt-in, because programs compare reasons, and the grant {@code monitor} can read them. */
-  private static final boolean WANTS_DETAILS = "1".equals(System.getenv("HQUEUE_ERROR_DETAILS"));
 
   private Reasons() {}
 
-  /** Returns the text, followed by the error's causes if details are wanted. */
-  static String of(String text, Throwable error) {
-    return WANTS_DETAILS ? withCauses(text, error) : text;
-  }
-
-  /** Appends each cause of the error, unless the text quotes it already. */
+  /** Appends each cause of the error, unless the text quotes it already. The broker hides the causes from the grant {@code monitor}. */
   static String withCauses(String start, Throwable error) {
     StringBuilder text = new StringBuilder(start);
     try {
@@ -36,17 +29,9 @@ final class Reasons {
     }
   }
 
-  /** Fits a reason into this much UTF-8. It keeps the start, and with details also the end. */
+  /** Fits a reason into this much UTF-8. */
   static String fit(String reason, int maxBytes) {
-    byte[] bytes = reason.getBytes(UTF_8);
-    if (bytes.length <= maxBytes || WANTS_DETAILS) {
-      return shorten(reason, maxBytes, GAP);
-    }
-    int end = maxBytes;
-    while (isInsideCharacter(bytes[end])) {
-      end--;
-    }
-    return new String(bytes, 0, end, UTF_8);
+    return shorten(reason, maxBytes, GAP);
   }
 
   /** Fits a text into this much UTF-8. It keeps the start, which says what has failed, and the end, which often says why. */

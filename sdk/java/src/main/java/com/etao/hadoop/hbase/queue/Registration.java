@@ -1,16 +1,12 @@
 package com.etao.hadoop.hbase.queue;
 
-import java.util.ArrayList;
 import java.util.UUID;
-import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.stream.Collectors;
 
 /** Opens the streams of one consumer, and remembers which cluster and which queue of that name they belong to. Thread-safe. */
 final class Registration {
-  private static final Log LOG = new Log(HQueueSubscriber.class);
   /** It stands for the process id, which Java 8 can tell only after a lookup of the host's name. */
   private static final String PROCESS = Integer.toHexString(UUID.randomUUID().hashCode());
-  /** The limit of a registration's {@code connections}. More slots need a field that brokers up to 0.1.4 ignore. */
+  /** The limit of a registration's {@code connections}. A higher number goes into its {@code slots}. */
   private static final int MAX_CONNECTIONS = 256;
 
   final String workerId = UUID.randomUUID().toString();
@@ -19,7 +15,6 @@ final class Registration {
   private final String consumerId = newConsumerId();
   private final Orphans orphans;
   private final Subscription subscription;
-  private final AtomicBoolean hasMetOldBroker = new AtomicBoolean();
   /** Of the configured broker that answered last, and of the last stream. */
   private volatile Identity expected = Identity.UNKNOWN;
   private volatile Identity attached = Identity.UNKNOWN;
@@ -59,12 +54,11 @@ final class Registration {
     }
   }
 
-  /** Without a cluster id, a learned address can be verified for only one queue. */
   private Carrier open(String address) throws HQueueException {
     boolean isConfigured = queue.brokers.addresses.contains(address);
     Identity cluster = isConfigured ? Identity.UNKNOWN : expected;
     Dialer dialer = isConfigured ? queue.brokers.dialer : queue.brokers.dialer.expecting(queue.name, cluster);
-    return queue.client.hasManySubscribers() && (isConfigured || cluster.clusterId != null)
+    return queue.client.hasManySubscribers()
         ? queue.client.carriers.shared(dialer, address, cluster.clusterId)
         : queue.client.carriers.dedicated(dialer, address);
   }
@@ -74,11 +68,7 @@ final class Registration {
     if (queue.brokers.addresses.contains(address)) {
       expected = identity;
     }
-    // A broker that is too old for a cluster id also ignores the queue id and the options of a registration. One with channels is not.
     Subscription settings = identity.hasOtherQueueThan(attached) ? subscription.fromEarliest() : subscription;
-    if (identity.clusterId == null && settings.hasOptions() && carrier instanceof DedicatedCarrier) {
-      settings.create(carrier, queue.name);
-    }
     Encoder.Fields consumer = out -> {
       settings.writeRegistration(out, Math.min(slots, MAX_CONNECTIONS), queueId);
       out.string(FieldIds.REGISTRATION_WORKER_ID, workerId);
@@ -99,20 +89,6 @@ final class Registration {
         stream::readAttached);
     queueId = stream.queueId;
     attached = identity;
-    if (subscription.tasks != null && subscription.mainWorkerId == null && !stream.knowsTasks && !hasMetOldBroker.getAndSet(true)) {
-      warnOfIgnoredPolicies();
-    }
-    if (slots > MAX_CONNECTIONS && !stream.knowsSlots) {
-      stream.warnings = new ArrayList<>(stream.warnings);
-      stream.warnings.add("a broker up to version 0.1.4 fills only " + MAX_CONNECTIONS + " of the worker's " + slots + " slots");
-    }
     return stream;
-  }
-
-  private void warnOfIgnoredPolicies() {
-    String ignored = subscription.tasks.values().stream().flatMap(TaskPolicy::ignoredByOldBrokers).distinct().collect(Collectors.joining(", "));
-    if (!ignored.isEmpty()) {
-      LOG.warn("a broker before 0.1.4 ignores these policies of the tasks of {}: {}", queue.name, ignored);
-    }
   }
 }

@@ -13,9 +13,7 @@ final class Replies {
   /** Keeps a frame under 1 MiB even if every result has the longest reason and trace. */
   private static final int MAX_RESULTS = 128;
 
-  /** Whether the broker knows the worker protocol. It is set before the stream is shared. */
-  boolean isWorker;
-  /** Null unless this is a worker's stream. It is set before the stream is served. */
+  /** Null until the broker has accepted the attach. It is set before the stream is served. */
   volatile Lease lease;
   /** Running jobs and lists of finished ones precede the results. Each may have enough ids to fill a frame, so it has its own. */
   private final Deque<Encoder.Fields> leadingFrames = new ArrayDeque<>();

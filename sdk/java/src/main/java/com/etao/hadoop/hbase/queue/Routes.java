@@ -64,7 +64,7 @@ final class Routes implements AutoCloseable {
     return routes;
   }
 
-  /** Fails if the broker is too old or the caller may not produce. */
+  /** Fails if the caller may not produce. */
   private void probe(Brokers brokers) throws HQueueException {
     brokers.lookUp(connection -> connection.call(PublishCall.METHOD, PublishCall.arguments(queue.name, Collections.emptyList()), null));
   }
@@ -136,8 +136,8 @@ final class Routes implements AutoCloseable {
   /** Learns from an attempt, and gives each batch the error of the whole call, if any. It can block only if something has failed. */
   void record(String owner, Uplink link, List<? extends Batch<?>> batches, HQueueException error) {
     if (error != null) {
-      // Another call has just closed the link, or the owner has been downgraded. The next attempt takes the configured broker.
-      boolean isLinkGone = link != uplinks.configured && (error.getCode() == Code.CLOSED || error.getCode() == Code.UNSUPPORTED);
+      // Another call has just closed the link. The next attempt takes the configured broker.
+      boolean isLinkGone = link != uplinks.configured && error.getCode() == Code.CLOSED;
       HQueueException failure = isLinkGone ? new HQueueException(Code.UNREACHABLE, "cannot reach " + owner, error) : error;
       batches.forEach(batch -> batch.error = failure);
     }

@@ -35,16 +35,13 @@ public final class Scan {
     return addTopic(topic.getBytes(UTF_8));
   }
 
-  /**
-   * Selects the topics that start with one of these prefixes, in addition to those that are named in full. Requires brokers of version
-   * 0.1.2 or later.
-   */
+  /** Selects the topics that start with one of these prefixes, in addition to those that are named in full. */
   public Scan topicPrefixes(String... prefixes) {
     filter = filter.withPrefixes(prefixes);
     return this;
   }
 
-  /** Selects only messages whose header has exactly this value. The requirements of {@link #topicPrefixes} apply. */
+  /** Selects only messages whose header has exactly this value. */
   public Scan match(String header, String value) {
     filter = filter.withHeader(header, value);
     return this;

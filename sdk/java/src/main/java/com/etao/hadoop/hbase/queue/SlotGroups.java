@@ -76,9 +76,9 @@ final class SlotGroups {
     main().maintain(first);
   }
 
-  /** A broker that does not know tasks sends every job to the main group, so the others wait for one that does. */
+  /** The other groups start at the first broker that accepts the main group. */
   private void startReserved(PushStream stream) {
-    if (stream.knowsTasks && !hasStartedReserved.getAndSet(true)) {
+    if (!hasStartedReserved.getAndSet(true)) {
       try {
         reserved().forEach(group -> queue.client.carriers.threads.execute(() -> maintainReserved(group, stream)));
       } catch (OutOfMemoryError noThread) {
@@ -95,15 +95,13 @@ final class SlotGroups {
     }
   }
 
-  /** The worst state of the groups that are in use. */
+  /** The worst state of the groups. */
   State state() {
     State worst = main().state();
-    if (main().hasMetTaskBroker()) {
-      for (Group group : reserved()) {
-        State state = group.attachments.state();
-        if (worst == State.ACTIVE || state == State.REFUSED) {
-          worst = state;
-        }
+    for (Group group : reserved()) {
+      State state = group.attachments.state();
+      if (worst == State.ACTIVE || state == State.REFUSED) {
+        worst = state;
       }
     }
     return worst;

@@ -50,15 +50,15 @@ public final class Subscription {
   }
 
   /**
-   * Selects the topics that start with one of these prefixes, in addition to those that are named in full. Requires brokers of version
-   * 0.1.2 or later. An existing subscriber must have the same topics, prefixes and headers.
+   * Selects the topics that start with one of these prefixes, in addition to those that are named in full. An existing subscriber must
+   * have the same topics, prefixes and headers.
    */
   public Subscription topicPrefixes(String... prefixes) {
     filter = filter.withPrefixes(prefixes);
     return this;
   }
 
-  /** Selects only messages whose header has exactly this value. The requirements of {@link #topicPrefixes} apply. */
+  /** Selects only messages whose header has exactly this value. An existing subscriber must have the same filter. */
   public Subscription match(String header, String value) {
     filter = filter.withHeader(header, value);
     return this;
@@ -175,10 +175,6 @@ public final class Subscription {
     return executor == null && mainWorkerId == null;
   }
 
-  boolean hasOptions() {
-    return !options.isEmpty();
-  }
-
   /** {@code queueId} is null in the first registration. */
   void writeRegistration(Encoder out, int connections, String queueId) throws TException {
     out.string(FieldIds.REGISTRATION_SUBSCRIBER, name)
@@ -206,7 +202,7 @@ public final class Subscription {
   /** Adds the subscriber to the queue, unless it exists. */
   void create(Caller connection, String queue) throws HQueueException {
     if (!partitionStarts.isEmpty()) {
-      throw new HQueueException(Code.INVALID, "a start id per partition cannot be combined with options or pulling: use setStart");
+      throw new HQueueException(Code.INVALID, "a start id per partition cannot be combined with pulling: use setStart");
     }
     Encoder.Fields spec = out -> filter.write(out, FieldIds.SUBSCRIBER_SPEC_FILTER)
         .string(FieldIds.SUBSCRIBER_SPEC_NAME, name)

@@ -3,18 +3,15 @@ package com.etao.hadoop.hbase.queue;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.OptionalInt;
-import java.util.stream.Stream;
 import org.apache.thrift.TException;
 
 /**
  * How the broker retries, limits and skips the jobs of a task. The policy of the worker that gets a job applies. Each time is from 1 ms to
- * 365 days. On a broker before 0.1.4, only {@link #withMaxAttempts} has an effect, and it can only lower the limit. Immutable.
+ * 365 days. Immutable.
  */
 public final class TaskPolicy {
   private static final Duration MIN_TIME = Duration.ofMillis(1);
   private static final Duration MAX_TIME = Duration.ofDays(365);
-  /** The default {@code max-attempts} of brokers before 0.1.4, which a worker can lower but not raise. */
-  private static final int OLD_MAX_ATTEMPTS = 16;
 
   /** What happens to an occurrence of a schedule when a later one is already waiting. */
   public enum Missed {
@@ -104,18 +101,6 @@ public final class TaskPolicy {
   /** Empty if the subscriber's {@code max-attempts} applies. */
   public OptionalInt getMaxAttempts() {
     return maxAttempts;
-  }
-
-  /** The names of the settings that only a broker can apply. */
-  Stream<String> ignoredByOldBrokers() {
-    return Stream.of(
-        maxAttempts.orElse(0) <= OLD_MAX_ATTEMPTS ? null : "maxAttempts",
-        retryMin == null ? null : "retryMin",
-        retryMax == null ? null : "retryMax",
-        timeout == null ? null : "timeout",
-        expires == null ? null : "expires",
-        missed == Missed.RUN ? null : "missed",
-        slots.isPresent() ? "slots" : null).filter(Objects::nonNull);
   }
 
   /** A TTask. */

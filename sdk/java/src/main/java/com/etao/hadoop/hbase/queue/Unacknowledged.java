@@ -7,7 +7,7 @@ import java.util.TreeMap;
 
 /**
  * Messages that an abandoned push has consumed. When they come again they are acknowledged without running the listener, or else one
- * that is slower than the call timeout would never succeed. Forgetting a message is safe: it is then repeated.
+ * that is slower than {@code max-run-time} would never succeed. Forgetting a message is safe: it is then repeated.
  */
 final class Unacknowledged {
   private static final long LIFETIME_MS = 600_000;

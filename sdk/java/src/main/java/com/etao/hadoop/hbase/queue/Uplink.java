@@ -13,7 +13,7 @@ import java.util.concurrent.ThreadFactory;
 final class Uplink implements AutoCloseable {
   /** A larger call gains nothing from sharing a write, and would delay the calls of other queues. */
   private static final long MAX_SHARED_BYTES = 1 << 20;
-  /** How long an unused pipeline is kept, and how long it takes to notice that a broker has been upgraded. */
+  /** How long an unused pipeline is kept. */
   private static final long KEEP_MS = 60_000;
   private static final ThreadFactory THREADS = Threads.named("put-writer");
 
@@ -21,7 +21,6 @@ final class Uplink implements AutoCloseable {
   private final Executor threads;
   /** Bounded by the number of calls that each producer may have in flight. */
   private final List<PublishCall> waiting = new ArrayList<>();
-  private volatile long unsupportedUntilMs;
   private boolean hasWriter;
   private boolean closed;
 
@@ -30,9 +29,8 @@ final class Uplink implements AutoCloseable {
     this.threads = threads;
   }
 
-  /** A broker that answers in order would let one queue delay the others. */
   boolean canShare(long bytes) {
-    return bytes <= MAX_SHARED_BYTES && Threads.nowMs() >= unsupportedUntilMs;
+    return bytes <= MAX_SHARED_BYTES;
   }
 
   /** Makes the call on this thread, on a connection that carries nothing else meanwhile. */
@@ -110,9 +108,8 @@ final class Uplink implements AutoCloseable {
       brokers.release(connection);
       if (error.isTransient()) {
         throw new HQueueException(Code.UNREACHABLE, error.getMessage(), error);
-      } else if (error.getCode() != Code.UNAUTHENTICATED) {
-        unsupportedUntilMs = Threads.nowMs() + KEEP_MS;
       }
+      // A call of its own reconnects with the current credentials, or reports the refusal.
       calls.forEach(this::startAlone);
       calls.clear();
     } catch (RuntimeException | Error error) {

@@ -28,15 +28,13 @@ final class Uplinks implements AutoCloseable {
     return servesManyQueues;
   }
 
-  /** Returns an uplink to a learned address, which must be released once. Without a cluster id, it can be verified for only one queue. */
+  /** Returns an uplink to a learned address, which must be released once. */
   synchronized Uplink acquire(String address, String queue, Identity expected) {
     List<String> key = Arrays.asList(address, expected.clusterId);
     Uplink link = learned.get(key);
     if (link == null) {
       link = new Uplink(configured.brokers.learned(address, queue, expected), threads);
-      if (expected.clusterId != null) {
-        learned.put(key, link);
-      }
+      learned.put(key, link);
     }
     users.merge(link, 1, Integer::sum);
     return link;

@@ -36,7 +36,7 @@ class DiagnosticsTest {
   }
 
   @Test
-  void aDetailedReasonHasEachCauseOnce() {
+  void aReasonHasEachCauseOnce() {
     Throwable refused = new IOException("refused");
     Throwable quoting = new IllegalStateException(refused);
     assertEquals("cannot save; caused by: " + quoting, Reasons.withCauses("cannot save", new Exception("cannot save", quoting)));
@@ -48,7 +48,7 @@ class DiagnosticsTest {
   }
 
   @Test
-  void aDetailedReasonKeepsBothEndsDespiteAnUnprintableCause() throws Exception {
+  void aReasonKeepsBothEndsDespiteAnUnprintableCause() throws Exception {
     Exception unprintable = new Exception() {
       @Override
       public String getMessage() {
@@ -56,19 +56,19 @@ class DiagnosticsTest {
       }
     };
     Exception error = new Exception(new IOException("refused", unprintable));
-    String reason = Reasons.shorten(Reasons.withCauses("query" + "\ud83d\ude00".repeat(2000), error), 1024, "~");
-    assertTrue(reason.matches("query\\x{1f600}+~\\x{1f600}+; caused by: java.io.IOException: refused"), reason);
+    String reason = Reasons.fit(Reasons.withCauses("query" + "\ud83d\ude00".repeat(2000), error), 1024);
+    assertTrue(reason.matches("query\\x{1f600}+\u2026\\x{1f600}+; caused by: java.io.IOException: refused"), reason);
   }
 
   @Test
-  void byDefaultTheReasonIsTheTextOfTheRejection() throws Exception {
+  void theErrorOfARejectionHasItsCause() throws Exception {
     Queue queue = BROKER.createQueue("reasons", 1);
     queue.subscribe(new Subscription("s"), message -> {
-      throw new RejectException("card_declined", new IOException("secret"));
+      throw new RejectException("card_declined", new IOException("expired"));
     });
     String jobId = queue.put(message("a")).jobId();
     await(() -> queue.getJobStatus(jobId, "s").getError() != null);
-    assertEquals("rejected: card_declined", queue.getJobStatus(jobId, "s").getError());
+    assertEquals("rejected: card_declined; caused by: java.io.IOException: expired", queue.getJobStatus(jobId, "s").getError());
   }
 
   @Test

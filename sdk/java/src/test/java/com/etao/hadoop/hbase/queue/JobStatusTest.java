@@ -1,15 +1,16 @@
 package com.etao.hadoop.hbase.queue;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.etao.hadoop.hbase.queue.tasks.Job;
 import com.etao.hadoop.hbase.queue.tasks.Recording;
 import com.etao.hadoop.hbase.queue.tasks.Tasks;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -20,12 +21,24 @@ class JobStatusTest {
   static final TestBroker BROKER = new TestBroker();
 
   @Test
-  void theIdIsNotInTheJsonOfAReceiptOrAMessage() throws Exception {
+  void theIdIsInTheJsonOfAReceipt() throws Exception {
+    Queue queue = BROKER.createQueue("json", 1);
     Message message = new Message("t", "v");
-    PutResult receipt = BROKER.createQueue("json", 1).put(message);
+    PutResult receipt = queue.put(message);
     assertNull(message.jobId());
-    assertFalse(new ObjectMapper().writeValueAsString(List.of(message, receipt)).contains("jobId"));
+    ObjectMapper mapper = new ObjectMapper();
+    for (PutResult each : List.of(receipt, queue.put(message, new PutOptions().setDelay(Duration.ofHours(1))))) {
+      assertEquals(each.jobId(), mapper.valueToTree(each).get("jobId").asText());
+    }
     assertTrue(receipt.toString().endsWith(", job " + receipt.jobId() + ")"), receipt.toString());
+  }
+
+  @Test
+  void theIdIsInTheJsonOfAJob() throws Exception {
+    try (Tasks tasks = TaskFixtures.builder("json").build(); Recording recording = tasks.record()) {
+      Job job = tasks.define("report", Void.class).enqueue(null);
+      assertEquals(recording.getJobs().get(0).jobId(), new ObjectMapper().valueToTree(job).get("jobId").asText());
+    }
   }
 
   @Test

@@ -101,7 +101,7 @@ class NamedPutTest {
   }
 
   @Test
-  void onlyCertainFailuresAreRetriedAndAnOlderBrokerGetsNoPut() throws Exception {
+  void onlyCertainFailuresAreRetriedAndAnUnknownMethodIsReported() throws Exception {
     Queue direct = BROKER.createQueue("retries", 1);
     try (Proxy proxy = new Proxy(BROKER.getAddress()); Queue queue = HQueue.builder("retries").connect(proxy.address()).build()) {
       for (Fixtures.Action call : List.<Fixtures.Action>of(

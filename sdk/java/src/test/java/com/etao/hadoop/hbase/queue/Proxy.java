@@ -21,7 +21,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
 import org.apache.thrift.TException;
 
-/** Forwards connections to a broker, and can lose its replies, delay or refuse requests or play an older broker. */
+/** Forwards connections to a broker, and can lose its replies, delay or refuse requests, or hide methods. */
 final class Proxy implements AutoCloseable {
   private static final int CALL_HEADER = 0x80010001;
   private static final int REPLY_HEADER = 0x80010002;

@@ -53,7 +53,7 @@ class ResultListTest {
   @Test
   void aReasonIsCutBetweenCharacters() {
     String reason = String.join("", Collections.nCopies(100, "€"));
-    assertEquals(reason.substring(0, 85), new String(new FinishedJobs.Failure(1, 1, reason).reason, UTF_8));
+    assertEquals("€".repeat(42) + "…" + "€".repeat(42), new String(new FinishedJobs.Failure(1, 1, reason).reason, UTF_8));
   }
 
   @Test

@@ -127,18 +127,6 @@ class SharingTest {
   }
 
   @Test
-  void anOlderBrokerGetsSeparateConnections() throws Exception {
-    proxy.hidden = Set.of("reorderReplies", "openChannels");
-    proxy.holds = "stalled";
-    open(3);
-    producers.get(0).send(message("stalled"));
-    passFrom(1, "a");
-    proxy.release();
-    assertEquals(3, proxy.connectionsThatCalled("attach"));
-    assertEquals(0, threads("hqueue-put-reader"));
-  }
-
-  @Test
   void aSubscriberThatIsBlockedStoppedOrDeletedLeavesTheOthers() throws Exception {
     open(6);
     producers.get(1).send(message("block"));

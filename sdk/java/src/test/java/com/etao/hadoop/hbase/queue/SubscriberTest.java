@@ -228,26 +228,6 @@ class SubscriberTest {
   }
 
   @Test
-  void aSlotIsReservedOnlyIfNoneCameFreeDuringTheWait() throws Exception {
-    HQueue queue = (HQueue) BROKER.createQueue("slots", 1);
-    Dispatcher busy = new Dispatcher(queue, quick(), Handler.ofListeners(List.of()), "busy", error -> { });
-    Dispatcher starved = new Dispatcher(queue, quick(), Handler.ofListeners(List.of()), "starved", error -> { });
-    for (boolean cameFree : new boolean[] {true, false}) {
-      ListenerPool pool = new ListenerPool(1);
-      synchronized (pool) {
-        pool.acquire(busy);
-        pool.release();
-        pool.acquire(busy);
-        pool.acquire(starved);
-        pool.noteStarved(starved, Threads.nowMs() - (cameFree ? 60_000 : 0));
-        pool.release();
-        assertEquals(cameFree, pool.acquire(busy));
-        assertEquals(!cameFree, pool.acquire(starved));
-      }
-    }
-  }
-
-  @Test
   void aStopDuringStartUpEndsTheNextRun() throws Exception {
     BROKER.createQueue("early", 1);
     try (HQueueClient client = HQueueClient.builder().connect(BROKER.getAddress()).buildClient()) {

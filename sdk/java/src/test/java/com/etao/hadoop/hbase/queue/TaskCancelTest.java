@@ -105,7 +105,7 @@ class TaskCancelTest {
   }
 
   @Test
-  void reportsAnOldBroker() throws Exception {
+  void reportsAnUnknownMethod() throws Exception {
     String id = enqueue("a", new JobOptions());
     proxy.hidden = Set.of("cancelJob");
     failure(Code.UNSUPPORTED, () -> tasks.cancelJob(id));

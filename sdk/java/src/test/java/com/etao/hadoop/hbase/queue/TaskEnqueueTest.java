@@ -186,15 +186,6 @@ class TaskEnqueueTest {
   }
 
   @Test
-  void aBrokerWithoutPublishManyGetsOneRequestAtATime() throws Exception {
-    proxy.hidden = Set.of(PublishCall.METHOD);
-    List<Job> jobs = List.of(mail.job(Mail.to("a")), mail.job(Mail.to("b"), new JobOptions().setDelay(Duration.ofHours(1))));
-    assertEquals(2, tasks.enqueueMany(jobs));
-    assertEquals(jobs.get(0).getReceipt().getId(), stored().get(0).getId());
-    assertTrue(isPending(jobs.get(1).getReceipt().getHandle()));
-  }
-
-  @Test
   void retriesLastThroughARestartButNotForever() throws Exception {
     try (HQueueClient direct = HQueueClient.builder().connect(BROKER.getAddress()).retryFor(Duration.ofMinutes(5)).buildClient()) {
       Task<Mail> patient = TaskFixtures.builder(name).client(direct).build().define("mail", Mail.class);

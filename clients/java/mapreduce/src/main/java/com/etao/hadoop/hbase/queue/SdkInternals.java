@@ -4,7 +4,6 @@ import com.etao.hadoop.hbase.queue.thrift.generated.TClusterStatus;
 import com.etao.hadoop.hbase.queue.thrift.generated.TQueueDescription;
 import com.etao.hadoop.hbase.queue.thrift.generated.TQueueStatus;
 import java.util.List;
-import java.util.Objects;
 import javax.net.ssl.SSLContext;
 import org.apache.thrift.TBase;
 
@@ -32,16 +31,14 @@ public final class SdkInternals {
     return queue.brokers.call("getDataLocations", out -> out.string(1, queue.name), in -> in.list(Decoder::string));
   }
 
-  /** The identity of the client's cluster as text, for {@link #expect}. */
+  /** The id of the client's cluster, for {@link #expect}. */
   public static String identity(HQueue queue) throws HQueueException {
-    Identity identity = queue.brokers.askAny(connection -> Identity.of(connection, queue.name));
-    return Objects.toString(identity.createdMs, "") + " " + Objects.toString(identity.clusterId, "");
+    return queue.brokers.askAny(connection -> Identity.of(connection, queue.name)).clusterId;
   }
 
   /** Makes every connection check that it leads to the cluster with this identity. Null turns the check off. */
   public static HQueueBuilder expect(HQueueBuilder builder, String identity) {
-    String[] parts = identity == null ? null : identity.split(" ", 2);
-    builder.namedBy = parts == null ? null : new Identity(parts[1].isEmpty() ? null : parts[1], parts[0].isEmpty() ? null : Long.valueOf(parts[0]));
+    builder.namedBy = identity == null ? null : new Identity(identity, null);
     return builder;
   }
 

@@ -2,6 +2,7 @@ package com.etao.hadoop.hbase.queue.tasks;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import com.etao.hadoop.hbase.queue.BusyException;
 import com.etao.hadoop.hbase.queue.Message;
 import com.etao.hadoop.hbase.queue.MessageListener;
 import com.etao.hadoop.hbase.queue.RejectException;
@@ -17,8 +18,7 @@ final class Handlers implements MessageListener {
 
   <T> void add(Task<T> task, TaskHandler.WithMessage<T> handler) {
     Limits.require(!has(task.getName()), "task " + task.getName() + " already has a handler");
-    MessageListener job = message -> run(task, handler, message);
-    byTask.put(task.getName(), message -> Fallback.limitAttempts(task, message, job));
+    byTask.put(task.getName(), message -> run(task, handler, message));
     policies.put(task.getName(), task.policy);
   }
 
@@ -34,7 +34,8 @@ final class Handlers implements MessageListener {
   public void onMessage(Message message) throws Exception {
     String task = new String(message.getTopic(), UTF_8);
     if (!has(task)) {
-      throw Fallback.deferUnknown(task, message);
+      // The broker sends only the listed tasks. Any other job goes back without costing an attempt.
+      throw new BusyException("unknown task " + task);
     } else if (message.getValue().length > 0 && !JsonSyntax.isObject(message.getValue())) {
       throw new RejectException("the value of task " + task + " is not a JSON object");
     }

@@ -18,7 +18,7 @@ import java.util.UUID;
 
 /** One call of a task, from {@link Task#enqueue} or {@link Task#job}. An option that was not set is null. */
 public final class Job {
-  /** Tells a broker that a job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ. */
+  /** Tells a broker that a job has no key. */
   private static final String INVENTED_KEY_PREFIX = "hq-any-";
   /** Every SDK derives the same key from an idempotency key. */
   private static final int DIGEST_BYTES = 16;
@@ -146,6 +146,11 @@ public final class Job {
    */
   public String jobId() {
     return receipt == null ? recordedId : receipt.jobId();
+  }
+
+  /** Returns {@link #jobId}. This getter makes the id a part of the job's JSON. */
+  public String getJobId() {
+    return jobId();
   }
 
   /** Whether the receipt is {@link PutResult#isDuplicate a duplicate}, or a recording had already seen the idempotency key. */

@@ -104,7 +104,7 @@ final class Schedules {
     try {
       stored = tasks.queue.sender().compareSchedule(task, job.options.cron, job.options.timeZone, job.options.every);
     } catch (HQueueException ignored) {
-      // A broker before 0.1.6 cannot compare them. The next check tries again.
+      // The comparison is only advice, and the next check tries again.
       return;
     }
     if (!stored.isEmpty() && !stored.equals(differences.get(task))) {

@@ -104,7 +104,7 @@ final class Startup {
     try {
       schedules.reportObsolete(this::isStopping);
     } catch (HQueueException error) {
-      // The report is only advice, so a broker that is too old for it must not stop the worker.
+      // The report is only advice, so a refusal must not stop the worker.
       if (canPass(error)) {
         throw error;
       }

@@ -121,7 +121,7 @@ public final class Tasks implements Closeable {
    *
    * @return true if the job is {@code skipped} with the reason {@code cancelled}, and does not start again. A repeated call is true too.
    *     False if the job has finished in another way, or is unknown.
-   * @throws HQueueException with {@code INVALID} if the id is malformed, and with {@code UNSUPPORTED} at a broker up to 0.1.5.
+   * @throws HQueueException with {@code INVALID} if the id is malformed.
    *     The code is {@code WRONG_STATE} for the next run of a schedule, and for a queued job if the queue has never had a worker.
    * @throws IllegalArgumentException if the id is null or empty
    */
@@ -157,7 +157,7 @@ public final class Tasks implements Closeable {
    * Asks what has become of a job, by its {@link Job#jobId id}, and retries as an enqueue does. Any process with the produce grant can call
    * it. During a recording the state is {@code skipped} for a job that {@link #cancelJob} has cancelled, and otherwise {@code unknown}.
    *
-   * @throws HQueueException with {@code INVALID} if the id is malformed, and with {@code UNSUPPORTED} at a broker up to 0.1.4
+   * @throws HQueueException with {@code INVALID} if the id is malformed
    * @throws IllegalArgumentException if the id is null or empty
    */
   public JobStatus status(String jobId) throws HQueueException {
