@@ -128,9 +128,7 @@ func (a *attachment) advance(job *worker.Job, verdict *wire.Verdict) *Message {
 }
 
 func (a *attachment) handle(ctx context.Context, job *worker.Job, message *Message) (verdict wire.Verdict) {
-	limit := a.attemptLimit(job, message)
-	err := limit.check(message)
-	isAtLimit := limit != 0 && message.Attempt == int(limit)
+	var err error
 	hasReturned := false
 	defer func() {
 		value := recover()
@@ -141,9 +139,6 @@ func (a *attachment) handle(ctx context.Context, job *worker.Job, message *Messa
 				err = fmt.Errorf("panic: %w", cause)
 			}
 		}
-		if verdict.Failure == wire.Failed && isAtLimit {
-			verdict.Failure = wire.Rejected
-		}
 		if verdict.Failure != 0 && ctx.Err() == nil {
 			a.logFailure(job, message, verdict, err)
 		}
@@ -153,9 +148,7 @@ func (a *attachment) handle(ctx context.Context, job *worker.Job, message *Messa
 			go a.runJob(ctx, job, &last)
 		}
 	}()
-	if err == nil {
-		err = a.handler(ctx, message)
-	}
+	err = a.handler(ctx, message)
 	verdict = verdictOf(err)
 	hasReturned = true
 	return verdict

@@ -3,8 +3,6 @@ package hqueue
 import (
 	"slices"
 	"strings"
-
-	"hqueue.invalid/sdk/go/internal/wire"
 )
 
 const (
@@ -15,11 +13,8 @@ const (
 )
 
 // withCauses appends the text of each error inside err, unless it is quoted already, as by %w and [errors.Join].
-// It appends nothing unless details are wanted.
+// The broker hides these causes from the grant monitor.
 func withCauses(text string, err error) string {
-	if !wire.WantsErrorDetails() {
-		return text
-	}
 	pending := innerErrors(err)
 	for range maxCauses {
 		if len(pending) == 0 {

@@ -21,7 +21,6 @@ func (e *terseError) Error() string { return e.text }
 func (e *terseError) Unwrap() error { return e.cause }
 
 func TestTheReasonHasEachCauseOnce(t *testing.T) {
-	t.Setenv("HQUEUE_ERROR_DETAILS", "1")
 	refused := errors.New("refused")
 	hidden := &terseError{"cannot save", refused}
 	cycle := &terseError{text: "first"}
@@ -49,7 +48,6 @@ func TestTheReasonHasEachCauseOnce(t *testing.T) {
 }
 
 func TestARejectionCountsBehindManyCauses(t *testing.T) {
-	t.Setenv("HQUEUE_ERROR_DETAILS", "1")
 	err := Reject(errors.New("never"))
 	for number := range 2000 {
 		err = &terseError{fmt.Sprintf("<%d>", number), err}
@@ -60,26 +58,11 @@ func TestARejectionCountsBehindManyCauses(t *testing.T) {
 }
 
 func TestALongReasonKeepsWholeCharactersOfBothEnds(t *testing.T) {
-	t.Setenv("HQUEUE_ERROR_DETAILS", "1")
 	expected := regexp.MustCompile(`^query\?x*€+…€+x*; caused by: refused$`)
 	for _, padding := range []string{"", "x", "xx"} {
 		reason := verdictOf(&terseError{"query\xff" + padding + strings.Repeat("€", 2000) + padding, errors.New("refused")}).Reason
 		if len(reason) > maxReasonBytes || !utf8.ValidString(reason) || !expected.MatchString(reason) {
 			t.Error(reason)
-		}
-	}
-}
-
-func TestByDefaultTheReasonIsTheStartOfTheErrorsOwnText(t *testing.T) {
-	t.Setenv("HQUEUE_ERROR_DETAILS", "")
-	hidden := &terseError{"cannot save", errors.New("secret")}
-	for reason, verdict := range map[string]wire.Verdict{
-		"cannot save":            verdictOf(Reject(hidden)),
-		"panic: cannot save":     verdictOfPanic(hidden),
-		strings.Repeat("€", 341): verdictOf(errors.New(strings.Repeat("€", 2000))),
-	} {
-		if verdict.Reason != reason {
-			t.Errorf("got %q instead of %q", verdict.Reason, reason)
 		}
 	}
 }

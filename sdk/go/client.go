@@ -63,13 +63,12 @@ func NewClient(config Config) (*Client, error) {
 	}, nil
 }
 
-// Connect is like [NewClient], but tries each broker once, and fails if none answers or the one that does is too old. The context covers only that.
+// Connect is like [NewClient], but tries each broker once, and fails if none answers. The context covers only that.
 func Connect(ctx context.Context, config Config) (*Client, error) {
 	c, err := NewClient(config)
 	if err != nil {
 		return nil, err
 	}
-	// Brokers before 0.1.2 lack this method.
 	if _, err := identify(ctx, c.puts, ""); err != nil {
 		c.puts.close()
 		return nil, err

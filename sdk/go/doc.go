@@ -1,5 +1,4 @@
 // Package hqueue is the Go client of HQueue. It puts messages into queues, reads them back, and runs workers that handle them.
-// It needs brokers of version 0.1.2 or newer.
 //
 // [Connect] returns a [Client], which hands out a [Queue] for each name. [Queue.Put] stores one message, and a [Producer] stores many
 // in batches. [Queue.Subscribe] runs a [Handler], and [Queue.Scan] reads without consuming. The package tasks builds typed background

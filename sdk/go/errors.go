@@ -58,9 +58,8 @@ const (
 var (
 	// ErrClosed means that the client or the producer has been closed.
 	ErrClosed = errors.New("already closed")
-	// ErrBrokerTooOld means that the broker lacks something that this package needs.
-	ErrBrokerTooOld = errors.New("the broker is too old: this SDK needs 0.1.2 or newer, and 0.1.3 for names, schedules and explaining a handle" +
-		"; a job's status needs one newer than 0.1.4, and cancelling a job by its id one newer than 0.1.5")
+	// ErrBrokerTooOld means that the broker does not know a method that the operation needs.
+	ErrBrokerTooOld = errors.New("the broker is too old for this operation; upgrade it")
 	// ErrDamaged means that a scan has skipped messages that are damaged on the broker's disk.
 	ErrDamaged = errors.New("skipped damaged messages")
 )

@@ -86,7 +86,7 @@ func Stopping(ctx context.Context) <-chan struct{} {
 type mayHaveRunKey struct{}
 
 // MayHaveRun reports whether the message of a handler's or task's context may have run before, even if this is its first attempt.
-// It can be true for a first run, and always is with a broker up to 0.1.4. For any other context it returns false.
+// It can be true for a first run. For any other context it returns false.
 func MayHaveRun(ctx context.Context) bool {
 	mayHaveRun, _ := ctx.Value(mayHaveRunKey{}).(bool)
 	return mayHaveRun

@@ -23,7 +23,7 @@ type Explanation struct {
 	DeliverAt time.Time
 	// Subscribers holds the delivery status for each subscriber, by name.
 	Subscribers map[string]Standing
-	// Outcome and OutcomeReason are what [Queue.JobStatus] reports without a subscriber. Brokers up to 0.1.4 leave them empty.
+	// Outcome and OutcomeReason are what [Queue.JobStatus] reports without a subscriber.
 	Outcome       JobState
 	OutcomeReason string
 }
@@ -41,7 +41,7 @@ type Standing struct {
 	LastError string
 	// Wait is the longest expected time until the next attempt.
 	Wait time.Duration
-	// Outcome and OutcomeReason are the State and Reason of its [JobStatus]. Brokers up to 0.1.4 leave them empty.
+	// Outcome and OutcomeReason are the State and Reason of its [JobStatus].
 	Outcome       JobState
 	OutcomeReason string
 }

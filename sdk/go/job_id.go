@@ -18,14 +18,18 @@ var stampPattern = sync.OnceValue(func() *regexp.Regexp {
 })
 
 // JobID returns the id for [Queue.JobStatus], which can be stored, logged or put in a URL. It is empty for a job that is in a
-// transaction, or recorded without ids.
-//
-// The SDK's log has it as job_id. It is not a field, so json.Marshal of a receipt leaves it out.
+// transaction. The SDK's log has it as job_id.
 func (r Receipt) JobID() string {
 	if r.Handle != "" || r.ID == (ID{}) {
 		return r.Handle
 	}
 	return storedJobID(r.Partition, r.ID)
+}
+
+// withJob fills in the field Job. A producer leaves this until a receipt is read, because most are not.
+func (r Receipt) withJob() Receipt {
+	r.Job = r.JobID()
+	return r
 }
 
 // JobID returns the same id as the message's receipt, also if it was delayed.

@@ -46,7 +46,7 @@ type JobStatus struct {
 // JobStatus reports what has become of a message for a subscriber, by its [Receipt.JobID]. An empty subscriber selects the one that has
 // made the least progress with the message. The produce grant is enough.
 //
-// It fails with CodeInvalid if the id is malformed, and with [ErrBrokerTooOld] at a broker up to 0.1.4.
+// It fails with CodeInvalid if the id is malformed.
 func (q *Queue) JobStatus(ctx context.Context, jobID, subscriber string) (JobStatus, error) {
 	if err := checkJobID(jobID); err != nil {
 		return JobStatus{}, err

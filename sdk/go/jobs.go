@@ -97,12 +97,12 @@ func (p *Producer) submit(deliveries []*Delivery) {
 
 func (p *Producer) waitOrWithdraw(ctx context.Context, d *Delivery) (Receipt, error) {
 	if await(ctx, d.done) {
-		return d.receipt, d.err
+		return d.receipt.withJob(), d.err
 	}
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	if await(ctx, d.done) {
-		return d.receipt, d.err
+		return d.receipt.withJob(), d.err
 	}
 	d.isWithdrawn = true
 	failure := interrupted(ctx)

@@ -77,9 +77,6 @@ func (a *attachment) attach(ctx context.Context, address string, limit time.Dura
 	arguments := a.registration.arguments(a.queue.name, a.owners.queueID, registered, tasks)
 	a.mutex.Unlock()
 	attached, err := invoke(ctx, s, a.registration.method, arguments, wire.DecodeAttached)
-	if err == nil && !attached.IsWorker {
-		err = errorf("%s: %w", address, ErrBrokerTooOld)
-	}
 	if err != nil {
 		s.close()
 		return err
@@ -101,9 +98,9 @@ func (a *attachment) attach(ctx context.Context, address string, limit time.Dura
 	a.reserveSlots(opened, reservations)
 	a.followOwners()
 	a.unlock()
-	a.logWarnings(a.registration.warnings(attached))
+	a.logWarnings(attached.Warnings)
 	if a.tasks != nil {
-		a.tasks.OnAttach(attached.KnowsTasks)
+		a.tasks.OnAttach()
 	}
 	return nil
 }

@@ -24,8 +24,6 @@ const (
 	maxSpareBytes = 256 << 10
 	// watchEvery is the precision of the watchdog's times.
 	watchEvery = probeAfter / 2
-	// A broker up to 0.1.3 closes a connection after this many UNAUTHENTICATED in a row, and has started no later call.
-	maxRefusals = 3
 )
 
 var errSilent = fmt.Errorf("the connection is silent: %w", os.ErrDeadlineExceeded)
@@ -50,8 +48,6 @@ type pipeline struct {
 	lastHeard time.Time
 	// unwritten counts the calls in output, which are the last of pending.
 	unwritten int
-	// refusals counts the latest replies that were UNAUTHENTICATED.
-	refusals int
 	// isSilent makes the link replace the pipeline if another call comes before the next reply.
 	isSilent bool
 	// isRetired means that it closes once its calls are answered.
@@ -214,12 +210,6 @@ func (p *pipeline) deliver(frame []byte) error {
 	if err != nil {
 		err = callError(p.socket.address, err, true)
 	}
-	// A refusal says nothing about the calls that it has overtaken.
-	if index == 0 && err != nil && CodeOf(err) == CodeUnauthenticated {
-		p.refusals++
-	} else {
-		p.refusals = 0
-	}
 	p.pending = slices.Delete(p.pending, index, index+1)
 	p.lastHeard = time.Now()
 	p.isSilent = false
@@ -341,7 +331,7 @@ func (p *pipeline) failLocked(err error) {
 	p.socket.close()
 	close(p.ended)
 	for i, pending := range p.pending {
-		mayHaveStarted := i < len(p.pending)-p.unwritten && p.refusals < maxRefusals
+		mayHaveStarted := i < len(p.pending)-p.unwritten
 		pending.finish(wire.Reply{}, callError(p.socket.address, err, mayHaveStarted))
 	}
 	p.pending = nil

@@ -107,7 +107,7 @@ func (d *Delivery) Wait(ctx context.Context) (Receipt, error) {
 	if failures := d.unseen.Swap(nil); failures != nil {
 		failures.count.Add(-1)
 	}
-	return d.receipt, d.err
+	return d.receipt.withJob(), d.err
 }
 
 // await reports whether the channel was closed. That counts even if the context has ended too.

@@ -56,6 +56,8 @@ type Receipt struct {
 	Duplicate bool
 	// Replaced means that a pending put had the same name and key, and will not be delivered.
 	Replaced bool
+	// Job holds the result of [Receipt.JobID], so that a serialized receipt has it.
+	Job string `json:"JobID"`
 }
 
 // Validate returns the error for which [Queue.Put] would refuse p without asking a broker. Only a broker checks its own limits,
@@ -164,7 +166,7 @@ func receiptOf(method string, result wire.Published) (Receipt, error) {
 	} else if result.Handle == "" {
 		return Receipt{}, badReply(method)
 	}
-	return receipt, nil
+	return receipt.withJob(), nil
 }
 
 // publishMany makes one try, and returns an outcome for each request.

@@ -129,7 +129,7 @@ func TestAPutPicksUpARotatedToken(t *testing.T) {
 	testbed.Must(rotating.Put(t.Context(), put))
 }
 
-func TestAnOldBrokerAndAMalformedReplyAreReported(t *testing.T) {
+func TestAnUnknownMethodAndAMalformedReplyAreReported(t *testing.T) {
 	t.Parallel()
 	broker := testbed.Start(t)
 	broker.Queue()

@@ -14,10 +14,8 @@ func (a *attachment) reservations() []worker.Reservation {
 }
 
 // reserveSlots starts an attachment for each reservation that has none yet. It needs the mutex.
-//
-// A broker that does not know tasks ignores the main attachment's list and sends it every job, so nothing is started there.
 func (a *attachment) reserveSlots(s *stream, reservations []worker.Reservation) {
-	if !s.knowsTasks || a.isDraining {
+	if a.isDraining {
 		return
 	}
 	for i := len(a.attachments) - 1; i < len(reservations); i++ {

@@ -34,8 +34,7 @@ type stream struct {
 	// broker is the address that the broker advertises, which may differ from the one that was dialed.
 	broker string
 	// taskCount is the number of tasks that its attach has named.
-	taskCount  int
-	knowsTasks bool
+	taskCount int
 
 	// These fields need the worker's mutex.
 	owners []string
@@ -48,15 +47,14 @@ func (a *attachment) openStream(socket *socket, registered worker.Registration, 
 	heartbeat := min(max(time.Duration(attached.HeartbeatMs)*time.Millisecond, minHeartbeat), maxHeartbeat)
 	socket.maxSilence = silentIntervals * heartbeat
 	s := &stream{
-		socket:     socket,
-		state:      a.machine.Attached(registered, heartbeat, time.Now()),
-		heartbeat:  heartbeat,
-		hasOutput:  make(chan struct{}, 1),
-		ended:      make(chan struct{}),
-		broker:     attached.Address,
-		taskCount:  taskCount,
-		knowsTasks: attached.KnowsTasks,
-		owners:     attached.Owners,
+		socket:    socket,
+		state:     a.machine.Attached(registered, heartbeat, time.Now()),
+		heartbeat: heartbeat,
+		hasOutput: make(chan struct{}, 1),
+		ended:     make(chan struct{}),
+		broker:    attached.Address,
+		taskCount: taskCount,
+		owners:    attached.Owners,
 	}
 	a.streams[s.state] = s
 	a.followConcurrency(attached.Connections)

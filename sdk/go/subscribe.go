@@ -112,16 +112,8 @@ func newConsumerID() string {
 	return fmt.Sprintf("%.64s-%d-%.8s", notInConsumerID.ReplaceAllString(cmp.Or(host, "go"), "_"), os.Getpid(), rand.Text())
 }
 
-// maxConnections is the limit of a registration's connections. More slots need a field that brokers up to 0.1.4 ignore.
+// maxConnections is the limit of a registration's connections. A higher number goes into its slots.
 const maxConnections = 256
-
-// warnings returns what to log about a broker's reply.
-func (r registration) warnings(attached wire.Attached) []string {
-	if r.concurrency <= maxConnections || attached.Slots > 0 {
-		return attached.Warnings
-	}
-	return append(attached.Warnings, fmt.Sprintf("a broker up to version 0.1.4 fills only %d of the worker's %d slots", maxConnections, r.concurrency))
-}
 
 func (r registration) arguments(queue, queueID string, jobs worker.Registration, tasks []wire.Task) wire.Fields {
 	fields := append(wire.Fields{}, r.fields...).OptionalString(wire.RegistrationQueueID, queueID).

@@ -25,8 +25,8 @@ var jobIDPattern = sync.OnceValue(func() *regexp.Regexp {
 // the job has finished in another way, or is unknown.
 //
 // It retries like an enqueue. A scheduled job needs the produce grant, and one that is due the consume grant. It fails with CodeInvalid
-// if the id is empty or malformed, and with [hqueue.ErrBrokerTooOld] at a broker up to 0.1.5. It fails with CodeWrongState for the
-// next run of a schedule, and for a queued job if the queue has never had a worker.
+// if the id is empty or malformed. It fails with CodeWrongState for the next run of a schedule, and for a queued job if the queue has
+// never had a worker.
 func (r *Registry) CancelJob(ctx context.Context, jobID string) (bool, error) {
 	if recording := r.currentRecording(); recording != nil {
 		return recording.addJobCancel(jobID)

@@ -78,7 +78,7 @@ func TestCancelJobIsRepeatedAfterALostReply(t *testing.T) {
 	mustCancel(t, jobs, id)
 }
 
-func TestCancelJobReportsAnOldBroker(t *testing.T) {
+func TestCancelJobReportsAnUnknownMethod(t *testing.T) {
 	t.Parallel()
 	const method = "cancelJob"
 	broker := testbed.Start(t)
@@ -121,7 +121,7 @@ func TestARecordingCancelsByIDAsABrokerDoes(t *testing.T) {
 	const unknown = "0-1798773434123-0"
 	connected, _ := newRegistry(testbed.Start(t), hqueue.Config{}, tasks.Config{})
 	recorded := tasks.New("q", tasks.Config{})
-	recording := recorded.RecordWithIDs()
+	recording := recorded.Record()
 	for _, jobs := range []*tasks.Registry{connected, recorded} {
 		send := tasks.Define[mail](jobs, "send")
 		named := idOf(t, send, "ann", tasks.JobOptions{Name: "trial", Delay: time.Hour})
@@ -142,11 +142,10 @@ func TestARecordingCancelsByIDAsABrokerDoes(t *testing.T) {
 	}
 }
 
-func TestAPlainRecordingGivesEmptyReceipts(t *testing.T) {
+func TestARecordingRefusesToCancelAnEmptyID(t *testing.T) {
 	jobs := tasks.New("q", tasks.Config{})
 	jobs.Record()
-	receipt := testbed.Must(tasks.Define[mail](jobs, "send").Enqueue(t.Context(), mail{}))
-	if _, err := jobs.CancelJob(t.Context(), receipt.JobID()); receipt != (hqueue.Receipt{}) || hqueue.CodeOf(err) != hqueue.CodeInvalid {
-		t.Error(receipt, err)
+	if _, err := jobs.CancelJob(t.Context(), ""); hqueue.CodeOf(err) != hqueue.CodeInvalid {
+		t.Error(err)
 	}
 }

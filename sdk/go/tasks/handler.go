@@ -4,21 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
 )
 
-const (
-	// minDefer keeps a new job from spinning between workers that do not know its task.
-	minDefer = time.Second
-	// maxDefer bounds how long a job waits once a worker that knows its task has started.
-	maxDefer = 30 * time.Second
-)
-
 type handler struct {
 	run      func(ctx context.Context, value []byte) error
-	attempts int
 	schedule *hqueue.Put
 }
 
@@ -47,8 +38,8 @@ func (r *Registry) handlerOf(name string) *handler {
 func (r *Registry) handle(ctx context.Context, message *hqueue.Message) error {
 	h := r.handlerOf(message.Topic)
 	if h == nil {
-		// Only a broker up to 0.1.3 sends such a job. Deferring it by its age means that a large backlog is tried less and less often.
-		return &hqueue.BusyError{Reason: "unknown task " + message.Topic, RetryAfter: min(max(time.Since(message.ID.Time()), minDefer), maxDefer)}
+		// The broker sends only the listed tasks. Any other job goes back without costing an attempt.
+		return &hqueue.BusyError{Reason: "unknown task " + message.Topic}
 	}
 	if value := argumentsOf(message); !json.Valid(value) || !isObject(value) {
 		return &hqueue.RejectError{Err: errors.New("the value is not a JSON object")}

@@ -22,8 +22,6 @@ type Job struct {
 	put hqueue.Put
 	// err says why the job is invalid.
 	err error
-	// needsID makes any recording give the job's receipt an id.
-	needsID bool
 }
 
 // Job encodes a job without enqueueing it. If it is invalid, [Registry.EnqueueMany] reports that.

@@ -151,7 +151,6 @@ func (b *bulk) take(ctx context.Context, job Job) {
 	size := sizeOf(put)
 	// A failure reports the job as it was given, so that it can go into another transaction.
 	bound := job.in(b.transaction)
-	bound.needsID = b.ids != nil
 	cannotWait := job.options.Transaction != nil || (put.Name != "" && !b.isFromSlice)
 	goesAlone := job.registry != r || bound.err != nil || cannotWait || r.currentRecording() != nil
 	isOrdered := put.Key != "" && put.Delay == 0 && put.DeliverAt.IsZero()

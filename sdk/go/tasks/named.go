@@ -16,8 +16,7 @@ const releaseMargin = 30 * time.Second
 
 var putNamedMany = bridge.PutNamedMany.(func(context.Context, *hqueue.Queue, []hqueue.Put, func(int, hqueue.Receipt, error)) error)
 
-// A namedJob can share its first try with others. If that does not store it, it continues alone, which also serves brokers that lack
-// publishNamedMany.
+// A namedJob can share its first try with others. If that does not store it, it continues alone.
 type namedJob struct {
 	put        hqueue.Put
 	lastRepeat time.Time

@@ -4,19 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/wire"
 	"hqueue.invalid/sdk/go/internal/worker"
 )
 
-const (
-	// maxPolicyTime is the broker's limit.
-	maxPolicyTime = 365 * 24 * time.Hour
-	// defaultMaxAttempts is the default of the option max-attempts.
-	defaultMaxAttempts = 16
-)
+// maxPolicyTime is the broker's limit.
+const maxPolicyTime = 365 * 24 * time.Hour
 
 func policyOf(name string, options HandleOptions) (wire.Task, error) {
 	if options.Attempts < 0 {
@@ -44,16 +39,6 @@ func policyOf(name string, options HandleOptions) (wire.Task, error) {
 	}, nil
 }
 
-// needsNewBroker reports whether a policy does more than lower the attempts, which a worker can do by itself.
-func needsNewBroker(policy wire.Task) bool {
-	return policy != wire.Task{Topic: policy.Topic, Attempts: min(policy.Attempts, defaultMaxAttempts)}
-}
-
-func (r *Registry) hasPolicyForNewBroker() bool {
-	return slices.ContainsFunc(r.currentPolicies(), needsNewBroker) ||
-		slices.ContainsFunc(r.currentReservations(), func(each worker.Reservation) bool { return needsNewBroker(each.Task) })
-}
-
 func (r *Registry) currentPolicies() []wire.Task {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
@@ -64,11 +49,4 @@ func (r *Registry) currentReservations() []worker.Reservation {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
 	return r.reservations
-}
-
-func (r *Registry) attemptsOf(name string) int {
-	if h := r.handlerOf(name); h != nil {
-		return h.attempts
-	}
-	return 0
 }

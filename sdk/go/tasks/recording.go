@@ -18,8 +18,6 @@ const recordedIDPrefix = "recorded-"
 // A Recording collects enqueues and cancels in place of a broker, for unit tests.
 type Recording struct {
 	registry *Registry
-	// givesIDs is set by RecordWithIDs.
-	givesIDs bool
 
 	mutex      sync.Mutex
 	jobs       []RecordedJob
@@ -73,20 +71,9 @@ type RecordedCancel struct {
 // Record makes the registry record the enqueues and cancels of all goroutines until [Recording.Stop]. They are validated as usual, but
 // reach no broker, and no task runs. Tests that record on one registry cannot run in parallel, so Record panics during another recording.
 //
-// A receipt has no job id. To test code that passes one to [Registry.CancelJob], use [Registry.RecordWithIDs].
+// The receipt of each job without a Transaction has a placeholder as its Handle and job id. [Registry.CancelJob] returns false for an id
+// that was not recorded.
 func (r *Registry) Record() *Recording {
-	return r.record(false)
-}
-
-// RecordWithIDs is like [Registry.Record], but the receipt of each job without a Transaction has a placeholder as its Handle and job id.
-//
-// [Registry.EnqueueManyWithIDs] returns placeholders in both kinds of recording. [Registry.CancelJob] returns false for an id that was not
-// recorded.
-func (r *Registry) RecordWithIDs() *Recording {
-	return r.record(true)
-}
-
-func (r *Registry) record(givesIDs bool) *Recording {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
 	if r.recording != nil {
@@ -94,7 +81,6 @@ func (r *Registry) record(givesIDs bool) *Recording {
 	}
 	r.recording = &Recording{
 		registry:  r,
-		givesIDs:  givesIDs,
 		pending:   map[RecordedCancel]string{},
 		states:    map[string]recordedState{},
 		originals: map[idempotencyScope]originalJob{},
@@ -157,8 +143,9 @@ func (r *Recording) addJob(job Job) (hqueue.Receipt, error) {
 	if options.Cron != "" || options.Every != 0 {
 		r.states[newID] = recordedSchedule
 	}
-	if (r.givesIDs || job.needsID) && options.Transaction == nil {
+	if options.Transaction == nil {
 		receipt.Handle = id
+		receipt.Job = id
 	}
 	return receipt, nil
 }
@@ -227,7 +214,7 @@ func (r *Recording) addCancel(cancel RecordedCancel) bool {
 // addJobCancel reports whether the id is that of a recorded job.
 func (r *Recording) addJobCancel(id string) (bool, error) {
 	if id == "" {
-		return false, fmt.Errorf("the job id is empty; a recorded receipt has one only with RecordWithIDs: %w", &hqueue.Error{Code: hqueue.CodeInvalid})
+		return false, fmt.Errorf("the job id is empty: %w", &hqueue.Error{Code: hqueue.CodeInvalid})
 	}
 	r.mutex.Lock()
 	defer r.mutex.Unlock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"sync/atomic"
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
@@ -100,15 +99,7 @@ func (r *Registry) Run(ctx context.Context, options RunOptions) error {
 
 // newLink returns what the worker needs of the registry. It signals each attach on the channel, without waiting.
 func (r *Registry) newLink(attached chan<- struct{}) *internal.Tasks {
-	var hasWarned atomic.Bool
-	var hasWarnedOfSlots atomic.Bool
-	onAttach := func(knowsTasks bool) {
-		if !knowsTasks && r.hasPolicyForNewBroker() && !hasWarned.Swap(true) {
-			r.logger().Warn("hqueue: the broker is older than 0.1.4, so it ignores RetryMin, RetryMax, Timeout, Expires, SkipMissed and Attempts above max-attempts")
-		}
-		if !knowsTasks && len(r.currentReservations()) > 0 && !hasWarnedOfSlots.Swap(true) {
-			r.logger().Warn("hqueue: the broker is older than 0.1.4, so it ignores Slots, and all tasks share the worker's slots")
-		}
+	onAttach := func() {
 		select {
 		case attached <- struct{}{}:
 		default:
@@ -117,7 +108,6 @@ func (r *Registry) newLink(attached chan<- struct{}) *internal.Tasks {
 	return &internal.Tasks{
 		List:         r.currentPolicies,
 		Reservations: r.currentReservations,
-		Attempts:     r.attemptsOf,
 		OnAttach:     onAttach,
 		Logger:       r.config.Logger,
 	}

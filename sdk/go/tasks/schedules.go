@@ -118,7 +118,7 @@ func (s *scheduler) declare(ctx context.Context, schedule hqueue.Put) error {
 	return nil
 }
 
-// compare warns once about each stored rule that differs. A broker before 0.1.6 cannot compare them.
+// compare warns once about each stored rule that differs. After a failure, the next check tries again.
 func (s *scheduler) compare(ctx context.Context, schedule hqueue.Put, handle string) {
 	stored, err := compareSchedule(ctx, s.queue, schedule)
 	if err != nil {
@@ -137,7 +137,7 @@ func (r *Registry) reportStale(ctx context.Context, queue *hqueue.Queue, handler
 	stale := map[string]bool{}
 	checked := 0
 	for stored, err := range queue.Schedules(ctx) {
-		if err != nil && ctx.Err() == nil && !errors.Is(err, hqueue.ErrBrokerTooOld) && !errors.Is(err, hqueue.ErrClosed) {
+		if err != nil && ctx.Err() == nil && !errors.Is(err, hqueue.ErrClosed) {
 			r.logger().Warn("hqueue: cannot list the schedules", "error", err)
 		}
 		if checked++; err != nil || checked > maxChecked {

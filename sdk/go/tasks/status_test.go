@@ -1,7 +1,9 @@
 package tasks_test
 
 import (
+	"encoding/json"
 	"testing"
+	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
 	"hqueue.invalid/sdk/go/internal/testbed"
@@ -21,6 +23,34 @@ func TestExplainPassesOnTheOutcome(t *testing.T) {
 	}
 	if standing := explanation.Subscribers["s"]; standing.Outcome != hqueue.JobQueued || standing.OutcomeReason != "paused" {
 		t.Error(standing)
+	}
+}
+
+func TestTheJSONOfAReceiptHasItsJobID(t *testing.T) {
+	t.Parallel()
+	broker := testbed.Start(t)
+	queue := broker.Queue()
+	jobs, _ := newRegistry(broker, hqueue.Config{}, tasks.Config{})
+	send := tasks.Define[mail](jobs, "send")
+	producer := testbed.Must(queue.NewProducer(hqueue.ProducerOptions{}))
+	receipts := []hqueue.Receipt{
+		testbed.Must(queue.Put(t.Context(), hqueue.Put{Topic: "t"})),
+		testbed.Must(testbed.Must(producer.Send(t.Context(), hqueue.Put{Topic: "t"})).Wait(t.Context())),
+		testbed.Must(send.Enqueue(t.Context(), mail{})),
+		testbed.Must(send.EnqueueWith(t.Context(), mail{}, tasks.JobOptions{Delay: time.Hour})),
+		testbed.Must(send.EnqueueWith(t.Context(), mail{}, tasks.JobOptions{Name: "trial", Delay: time.Hour})),
+	}
+	defer jobs.Record().Stop()
+	for _, receipt := range append(receipts, testbed.Must(send.Enqueue(t.Context(), mail{}))) {
+		// A MarshalJSON method would be promoted to this struct, and would leave out its other field.
+		text := testbed.Must(json.Marshal(struct {
+			hqueue.Receipt
+			Order string
+		}{receipt, "17"}))
+		var read struct{ JobID, Order string }
+		if err := json.Unmarshal(text, &read); err != nil || read.JobID == "" || read.JobID != receipt.JobID() || read.Order != "17" {
+			t.Errorf("%s: %v", text, err)
+		}
 	}
 }
 

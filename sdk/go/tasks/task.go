@@ -76,7 +76,7 @@ func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, option
 	if err != nil {
 		panic(fmt.Sprintf("tasks: invalid options of task %q: %v", t.name, err))
 	}
-	h := &handler{attempts: options.Attempts, run: func(ctx context.Context, value []byte) error {
+	h := &handler{run: func(ctx context.Context, value []byte) error {
 		argument, err := decode[A](value, t.registry.config.LossyArguments)
 		if err != nil {
 			return fmt.Errorf("the arguments do not fit task %s: %w", t.name, err)

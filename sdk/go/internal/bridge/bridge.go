@@ -1,7 +1,7 @@
 // Package bridge lets package tasks use a part of package hqueue that is not public.
 package bridge
 
-// NoKeyPrefix tells a broker that a job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ.
+// NoKeyPrefix tells a broker that a job has no key.
 const NoKeyPrefix = "hq-any-"
 
 // StoreJobs is the function storeJobs of package hqueue, whose types cannot be imported here.

@@ -8,9 +8,6 @@ type Attached struct {
 	QueueID     string
 	Warnings    []string
 	Connections int
-	IsWorker    bool
-	KnowsTasks  bool
-	Slots       int
 }
 
 func (d *decoder) attached() (value Attached) {
@@ -28,12 +25,6 @@ func (d *decoder) attached() (value Attached) {
 			value.Warnings = list(d, (*decoder).string)
 		case AttachedConnections:
 			value.Connections = d.i32()
-		case AttachedWorker:
-			value.IsWorker = d.bool()
-		case AttachedKnowsTasks:
-			value.KnowsTasks = d.bool()
-		case AttachedSlots:
-			value.Slots = d.i32()
 		}
 	})
 	return value
@@ -44,13 +35,11 @@ func DecodeAttached(reply Reply) (Attached, error) { return result(reply, (*deco
 
 // A Push is a TPush.
 type Push struct {
-	ID        int64
-	Partition int
-	Attempt   int
-	Ordering  string
-	Messages  []Message
-	// HasPolicy means that the field lastAttempt is present.
-	HasPolicy     bool
+	ID            int64
+	Partition     int
+	Attempt       int
+	Ordering      string
+	Messages      []Message
 	IsLastAttempt bool
 	// Epoch is zero unless the broker wants the results to be remembered.
 	Epoch      int64
@@ -72,7 +61,6 @@ func (d *decoder) push() (value Push) {
 		case PushMessages:
 			value.Messages = list(d, (*decoder).message)
 		case PushLastAttempt:
-			value.HasPolicy = true
 			value.IsLastAttempt = d.bool()
 		case PushEpoch:
 			value.Epoch = d.i64()

@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"os"
 	"strings"
 	"unicode/utf8"
 )
@@ -12,19 +11,9 @@ const (
 	TraceGap  = "\n...\n"
 )
 
-// WantsErrorDetails reports whether a reason has its inner errors and keeps its end.
-// That is opt-in, because programs compare reasons, and the grant monitor can read them.
-func WantsErrorDetails() bool {
-	return os.Getenv("HQUEUE_ERROR_DETAILS") == "1"
-}
-
-// FitReason fits a reason into maxBytes of valid UTF-8. It keeps the start, and with details also the end.
+// FitReason fits a reason into maxBytes of valid UTF-8.
 func FitReason(text string, maxBytes int) string {
-	text = strings.ToValidUTF8(text, "?")
-	if len(text) <= maxBytes || WantsErrorDetails() {
-		return Shorten(text, maxBytes, reasonGap)
-	}
-	return strings.ToValidUTF8(text[:maxBytes], "")
+	return Shorten(text, maxBytes, reasonGap)
 }
 
 // Shorten fits a text into maxBytes of valid UTF-8. It keeps the start, which says what has failed, and the end, which often says why.

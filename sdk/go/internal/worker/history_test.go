@@ -101,7 +101,7 @@ func TestTheOldestResultsAreDroppedAtTheLimits(t *testing.T) {
 		if newest := slices.Max(timestampsOf(list)); size <= 767<<10 || size > 768<<10 || newest != capacity {
 			t.Errorf("a list of %d takes %d bytes and ends at %d", capacity, size, newest)
 		}
-		if verdict == failure && list[0].Reason != strings.Repeat("€", 85) {
+		if verdict == failure && list[0].Reason != strings.Repeat("€", 42)+"…"+strings.Repeat("€", 42) {
 			t.Error(list[0].Reason)
 		}
 	}

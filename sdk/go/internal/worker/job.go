@@ -62,11 +62,6 @@ func (job *Job) MayHaveRun() bool {
 	return job.push.MayHaveRun
 }
 
-// HasPolicy reports whether the broker applies the policy of the job's task.
-func (job *Job) HasPolicy() bool {
-	return job.push.HasPolicy
-}
-
 // IsLastAttempt reports whether the broker has said that a failure is final.
 func (job *Job) IsLastAttempt() bool {
 	return job.push.IsLastAttempt

@@ -24,10 +24,8 @@ type Tasks struct {
 	List func() []wire.Task
 	// Reservations returns the tasks that have their own slots. It only grows.
 	Reservations func() []Reservation
-	// Attempts returns a task's own limit, or zero.
-	Attempts func(topic string) int
 	// OnAttach is called after each successful attach.
-	OnAttach func(knowsTasks bool)
+	OnAttach func()
 	// HungError, unless it is nil, makes a hung job end the worker with this error.
 	HungError error
 	// Logger gets the final failures. If it is nil, the client's logger does.
