@@ -110,8 +110,7 @@ export class Client {
   /**
    * Says what has become of a message of this queue, by the `jobId` of its receipt. The `produce` grant is enough.
    *
-   * Rejects with a `TypeError` if the id is undefined or empty, with `INVALID` if it is malformed, and with `UNSUPPORTED` at a broker up to
-   * 0.1.4. It is not a method of `Queue`, because applications implement that interface in their tests.
+   * Rejects with a `TypeError` if the id is undefined or empty, and with `INVALID` if it is malformed.
    */
   async jobStatus(queue: string, jobId: string | undefined, options: JobStatusOptions = {}): Promise<JobStatus> {
     return fetchJobStatus(this.#session.queries, queue, checkJobId(jobId), checkOptions("jobStatus", options));

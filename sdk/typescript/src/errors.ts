@@ -28,7 +28,7 @@ const REASONS = ["NOT_OWNER", "NO_SESSION", "EARLIER_FAILED", "OWNER_TOO_OLD", "
  * | `NETWORK` | No broker could be reached, or the connection was lost |
  * | `TIMEOUT` | A call or a wait took too long |
  * | `CERTIFICATE` | The client or the broker does not accept the other's certificate |
- * | `UNSUPPORTED` | The broker is too old |
+ * | `UNSUPPORTED` | The broker does not know a method that the call needs, and has to be upgraded |
  * | `CLOSED` | The client or the producer is closed |
  * | `BUFFER_FULL` | Too many sends are waiting |
  * | `DAMAGED` | A scan has skipped damaged messages |
@@ -119,8 +119,8 @@ export function brokerError(number: number, message: string, reasonNumber = 0): 
   return new HQueueError(code, message, { reason, retryable: isUncertain || code === "NO_SPACE", maybeStored: isUncertain && !didNothing });
 }
 
-export function tooOld(address: string, lack = "this SDK needs HQueue 0.1.2 or newer"): HQueueError {
-  return new HQueueError("UNSUPPORTED", `the broker at ${address} is too old: ${lack}`);
+export function unknownMethod(address: string, method: string): HQueueError {
+  return new HQueueError("UNSUPPORTED", `the broker at ${address} is too old: it has no method ${method}; upgrade it`);
 }
 
 export function asHQueueError(error: unknown): HQueueError {

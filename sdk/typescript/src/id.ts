@@ -27,10 +27,6 @@ export function encodeId(id: string): Buffer {
   return new Writer().i64(F.MESSAGE_ID_TIMESTAMP, timestamp).i16(F.MESSAGE_ID_SEQUENCE_ID, sequence).finish();
 }
 
-export function timestampOf(id: string): number {
-  return parse(id)[0];
-}
-
 export function isBefore(id: string, other: string): boolean {
   const [timestamp, sequence] = parse(id);
   const [otherTimestamp, otherSequence] = parse(other);

@@ -29,7 +29,7 @@ export type { Queue } from "./queue";
 export type { ScanOptions } from "./scan";
 export type { Explanation, Lag, Schedule, Standing } from "./status";
 export { EnqueueManyError, type JobFailure } from "./tasks/many";
-export type { JobRecording, Recording } from "./tasks/recording";
+export type { Recording } from "./tasks/recording";
 export type {
   DeclaredTask,
   EnqueueOptions,

@@ -3,7 +3,7 @@
 import { checkData } from "./check";
 import * as F from "./fields";
 import { decodeId } from "./id";
-import { assignJobId, jobIdOf } from "./job-id";
+import { jobIdOf } from "./job-id";
 import type { Struct } from "./wire/reader";
 import { Writer } from "./wire/writer";
 
@@ -24,13 +24,13 @@ export interface Message {
   readonly partition: number;
   /** TIMESTAMP:SEQUENCE. It is unique within the partition. */
   readonly id: string;
-  /** The `jobId` of its receipt, also if it was delayed. The SDK's messages always have it, as a getter that copies and JSON leave out. */
+  /** The `jobId` of its receipt, also if it was delayed. The SDK always sets it. A message that a test builds may leave it out. */
   readonly jobId?: string;
   /** Which attempt to deliver it this is, from 1. In a scan it is always 1. */
   readonly attempt: number;
   /**
-   * Whether a handler may have run it before, even if this is its first attempt. It can be true for a first run, and always is with a
-   * broker up to 0.1.4. The SDK always sets it, in a scan to false. A message that a test builds may leave it out.
+   * Whether a handler may have run it before, even if this is its first attempt. It can be true for a first run.
+   * The SDK always sets it, in a scan to false. A message that a test builds may leave it out.
    */
   readonly mayHaveRun?: boolean;
   /** The value as UTF-8 text. */
@@ -84,6 +84,7 @@ export class ReceivedMessage implements Message {
   readonly headers: Readonly<Record<string, string>>;
   readonly partition: number;
   readonly id: string;
+  readonly jobId: string;
   readonly attempt: number;
   readonly mayHaveRun: boolean;
   readonly #message: Struct;
@@ -97,16 +98,9 @@ export class ReceivedMessage implements Message {
     this.key = this.headers[KEY_HEADER];
     this.partition = partition;
     this.id = decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0";
+    this.jobId = jobIdOf(this);
     this.attempt = attempt;
     this.mayHaveRun = mayHaveRun;
-  }
-
-  get jobId(): string {
-    return jobIdOf(this);
-  }
-
-  set jobId(value: string) {
-    assignJobId(this, value);
   }
 
   text(): string {

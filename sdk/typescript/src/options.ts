@@ -50,7 +50,6 @@ const TASKS: Names<TasksOptions> = {
   around: true,
   logger: true,
   lossyArguments: true,
-  directCalls: true,
 };
 const CLIENT: Names<ClientOptions> = {
   url: true,

@@ -4,6 +4,7 @@ import { checkData, checkNumber, checkPartition, checkText } from "./check";
 import { HQueueError } from "./errors";
 import * as F from "./fields";
 import { decodeId } from "./id";
+import { storedJobId } from "./job-id";
 import { type Data, encodeMessage } from "./message";
 import type { CallOptions } from "./net/link";
 import { decodeError, MAX_PAYLOAD_BYTES } from "./wire/framing";
@@ -51,8 +52,6 @@ export interface Receipt {
   /**
    * The id for `Tasks.status`, `Tasks.cancelJob` and `Client.jobStatus`, which you can store, log or put in a URL. A handler finds the same
    * id in `message.jobId`. A job in a transaction has none here.
-   *
-   * It is a getter that JSON and a spread leave out, so name it where you need it: `{ ...receipt, jobId: receipt.jobId }`.
    */
   readonly jobId?: string | undefined;
   /** When a delayed put is due. */
@@ -162,10 +161,12 @@ export function decodeReceipt(result: Struct): Receipt {
   const id = decodeId(result.structs(F.PUBLISH_RESULT_IDS)[0]);
   const handle = result.text(F.PUBLISH_RESULT_HANDLE);
   if (!id && !handle) throw new HQueueError("INTERNAL", "the broker's reply has neither an id nor a handle", { maybeStored: true });
+  const partition = result.number(F.PUBLISH_RESULT_PARTITION_ID) ?? 0;
   return {
-    partition: result.number(F.PUBLISH_RESULT_PARTITION_ID) ?? 0,
+    partition,
     id,
     handle,
+    jobId: handle || (id && storedJobId(partition, id)),
     deliverAt: dateOf(result.number(F.PUBLISH_RESULT_DELIVER_AT_MS)),
     duplicate: result.bool(F.PUBLISH_RESULT_DUPLICATE),
     replaced: result.bool(F.PUBLISH_RESULT_REPLACED),

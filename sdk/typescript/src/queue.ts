@@ -4,7 +4,6 @@ import { checkPartition, checkText } from "./check";
 import { hasCode, HQueueError } from "./errors";
 import * as F from "./fields";
 import { encodeId } from "./id";
-import { withJobId } from "./job-id";
 import type { Data, Message } from "./message";
 import { type CallOptions, Link } from "./net/link";
 import { checkOptions } from "./options";
@@ -55,7 +54,7 @@ export class SessionQueue implements Queue {
 
   async put(topic: string, value: Data, options: PutOptions = {}): Promise<Receipt> {
     const { method, args, isRepeatable } = encodePut(this.name, topic, value, checkOptions("put", options));
-    return withJobId(decodeReceipt(resultOf(await this.#session.puts.call(method, args, isRepeatable, options))));
+    return decodeReceipt(resultOf(await this.#session.puts.call(method, args, isRepeatable, options)));
   }
 
   producer(options: ProducerOptions = {}): Producer {

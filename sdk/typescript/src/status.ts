@@ -22,7 +22,7 @@ export interface Standing {
   readonly lastError: string | undefined;
   /** The longest expected wait until the next attempt. */
   readonly waitMs: number | undefined;
-  /** The `state` of its `JobStatus`. Brokers up to 0.1.4 send none. */
+  /** The `state` of its `JobStatus`. */
   readonly outcome?: JobState | undefined;
   /** The `reason` of that status. */
   readonly outcomeReason?: string | undefined;
@@ -41,7 +41,7 @@ export interface Explanation {
   readonly deliverAt: Date | undefined;
   /** Sorted by name. */
   readonly subscribers: readonly Standing[];
-  /** The `state` that `Client.jobStatus` reports without a subscriber. Brokers up to 0.1.4 send none. */
+  /** The `state` that `Client.jobStatus` reports without a subscriber. */
   readonly outcome?: JobState | undefined;
   /** The `reason` of that status. */
   readonly outcomeReason?: string | undefined;

@@ -38,13 +38,6 @@ test("an object with a tag is accepted if JSON keeps its content", async () => {
   assert.deepEqual(await echo.call({ value }), [{ id: 1 }, {}, { id: 1 }, "text", 2]);
 });
 
-test("directCalls skips JSON and parse", async () => {
-  const parse = (): { at: Date } => assert.fail("parsed");
-  const at = new Date(0);
-  const remind = new Tasks("jobs", { directCalls: true }).task("remind", (args) => args.at, { parse });
-  assert.equal(await remind.call({ at }), at);
-});
-
 test("a stored job is rejected only when it reads a value that parsing has changed", () => {
   for (const json of ["9007199254740993", "\n-1152921504606846976", "1.5E+999", '"\xff"', '{"\xff": 1}']) {
     const stored = Buffer.from(`{"a\\\\": ["\xef\xbf\xbd", ${json}, ${2 ** 60}]}`, "latin1");

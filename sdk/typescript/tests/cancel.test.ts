@@ -37,7 +37,7 @@ test("running and queued jobs are cancelled, and a finished one is not", async (
   assert.deepEqual(started, ["running", "last"]);
 });
 
-test("a lost reply is retried, and a malformed id and an older broker are reported", async (t) => {
+test("a lost reply is retried, and a malformed id and an unknown method are reported", async (t) => {
   const proxy = await startProxy(t, (await Broker.start(t)).url);
   const client = new Client({ url: proxy.url });
   atEnd(t, () => client.close());

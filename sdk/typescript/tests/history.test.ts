@@ -38,6 +38,6 @@ test("the oldest results are dropped to stay within 100,000 ids and 768 KiB", ()
     assert.equal(Math.ceil(Buffer.concat(encoded).length / 1024), 768);
     const newest = decode(encoded[encoded.length - 1]);
     assert.equal(newest.bytes(F.FINISHED_JOBS_RUNS)?.readBigInt64BE(), BigInt(capacity));
-    assert.equal(newest.text(F.FINISHED_JOBS_REASON), result.consumed ? undefined : "€".repeat(85));
+    assert.equal(newest.text(F.FINISHED_JOBS_REASON), result.consumed ? undefined : `${"€".repeat(42)}…${"€".repeat(42)}`);
   }
 });

@@ -2,27 +2,27 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { inspect } from "node:util";
 import { type Receipt, Tasks } from "hqueue-sdk";
 import { all, Broker } from "./support";
 
-test("a job id does not change the shape of a receipt or a message", async (t) => {
-  const queue = await (await Broker.start(t)).client().ensureQueue("q", { partitions: 1 });
+test("the job id is in the JSON and the copies of a receipt or a message", async (t) => {
+  const client = (await Broker.start(t)).client();
+  const queue = await client.ensureQueue("q", { partitions: 1 });
   const producer = queue.producer();
   const sent = await producer.send("t", "v");
   await producer.flush();
-  const receipt = await sent.receipt;
-  const [message] = await all(queue.scan());
-  const literal: Receipt = { partition: 0, id: message.id, duplicate: false, replaced: false };
-  assert.deepEqual(receipt, literal);
-  const parsed = JSON.parse(JSON.stringify(receipt)) as Receipt;
-  assert.deepEqual(parsed, receipt);
-  assert.equal((await queue.explain(parsed)).state, "stored");
-  for (const each of [receipt, message]) {
-    assert.equal(each.jobId, `0-${message.id.replace(":", "-")}`);
-    assert.doesNotMatch(JSON.stringify(each) + inspect(each), /jobId/);
-    assert.match(JSON.stringify(Object.assign(each, { jobId: "mine" })), /"jobId":"mine"/);
+  const mail = new Tasks("q", { client }).declare("mail");
+  const receipts = [await sent.receipt, await queue.put("t", "v"), await mail.enqueue(), await mail.enqueue(undefined, { idempotencyKey: "i" })];
+  const messages = await all(queue.scan());
+  for (const [index, receipt] of receipts.entries()) {
+    const message = messages[index];
+    const jobId = `0-${message.id.replace(":", "-")}`;
+    const parsed = JSON.parse(JSON.stringify(receipt)) as Receipt;
+    for (const each of [parsed, { ...receipt }, JSON.parse(JSON.stringify(message)) as Receipt]) assert.equal(each.jobId, jobId);
+    assert.equal((await queue.explain(parsed)).state, "stored");
   }
+  const delayed = await mail.enqueue(undefined, { name: "later", delayMs: 3_600_000 });
+  assert.match(JSON.stringify(delayed), new RegExp(`"jobId":"${delayed.handle}"`));
 });
 
 test("explain passes on the outcome", async (t) => {

@@ -1,4 +1,4 @@
-// A proxy in front of a broker, which loses replies or plays an older broker.
+// A proxy in front of a broker, which loses replies or hides a method.
 
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";

@@ -96,10 +96,10 @@ test("a put whose reply is lost is repeated only with an idempotency key", async
   assert.equal((await all(queue.scan())).length, 2);
 });
 
-test("a broker before 0.1.2 is named as too old", async (t) => {
+test("a broker that lacks a method is named as too old", async (t) => {
   const proxy = await startProxy(t, (await Broker.start(t)).url);
   proxy.hides = "identify";
-  const tooOld = { code: "UNSUPPORTED", message: /too old.*0\.1\.2/ };
+  const tooOld = { code: "UNSUPPORTED", message: /too old.*identify/ };
   await assert.rejects(connect(proxy.url), tooOld);
   await assert.rejects(
     new Client(proxy.url).queue("q").subscribe("s", () => undefined),

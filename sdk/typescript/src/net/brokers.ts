@@ -16,8 +16,8 @@ export interface Settings {
   connectTimeoutMs: number;
 }
 
-export interface Identity {
-  cluster: string | undefined;
+interface Identity {
+  cluster: string;
   queueCreatedMs: number | undefined;
 }
 
@@ -29,7 +29,7 @@ export const NO_ARGUMENTS = new Writer().finish();
 export async function identify(connection: Connection, queue: string, deadline: number): Promise<Identity> {
   const args = new Writer().data(F.IDENTIFY_ARGS_QUEUE_NAME, queue).finish();
   const identity = resultOf(await connection.call("identify", args, deadline));
-  return { cluster: identity.text(F.IDENTITY_CLUSTER_ID), queueCreatedMs: identity.number(F.IDENTITY_QUEUE_CREATED_MS) };
+  return { cluster: identity.text(F.IDENTITY_CLUSTER_ID) ?? "", queueCreatedMs: identity.number(F.IDENTITY_QUEUE_CREATED_MS) };
 }
 
 export class Brokers {
@@ -127,7 +127,7 @@ export class Brokers {
         () => true,
         () => false,
       );
-      // This is how a broker before 0.1.2 is recognized.
+      // A failed ping may only mean that the broker has no session, so this call tells whether the connection is usable.
       await identify(connection, "", deadline);
       return { connection, hasSession: await pinged };
     });

@@ -2,7 +2,7 @@
 
 import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls, type SecureContext, TLSSocket } from "node:tls";
-import { describe, hasCode, HQueueError, withMaybeStored } from "../errors";
+import { describe, HQueueError, withMaybeStored } from "../errors";
 import { afterThisTurn, afterTimeout, type Cancel, now, startTimer } from "../time";
 import { callHeader, decodeReply, frameHeader, Frames, RESULT, sequenceOf } from "../wire/framing";
 import type { Struct } from "../wire/reader";
@@ -21,8 +21,6 @@ const NOTIFY_MS = 2000;
 const SILENT_MS = 3000;
 /** Node does not show how much of a write has arrived, so a large call gets the time that it takes at 4 Mbit/s. */
 const SLOW_BYTES_PER_MS = 500;
-/** After this many UNAUTHENTICATED replies in a row, a broker up to 0.1.3 closes the connection without starting a later call. */
-const MAX_REFUSALS = 3;
 
 /** How much silence a repeatable call accepts. It doubles with each timeout, so that a slow broker still succeeds. */
 export function patienceMs(timeouts: number): number {
@@ -70,7 +68,6 @@ export class Connection {
   /** For how long this process has been running and waiting for a reply without receiving anything. */
   #silentMs = 0;
   #checkedAt = 0;
-  #refusals = 0;
   #isConnected = false;
   #isRetired = false;
   #isFlushScheduled = false;
@@ -150,7 +147,7 @@ export class Connection {
     this.#cancelCheck?.();
     this.#socket.destroy();
     // With TLS 1.3, a broker refuses a client certificate after the first call was sent, but does not read that call.
-    const mayHaveStarted = error.code !== "CERTIFICATE" && this.#refusals < MAX_REFUSALS;
+    const mayHaveStarted = error.code !== "CERTIFICATE";
     for (const call of this.#inFlight.splice(0)) call.reject(withMaybeStored(error, mayHaveStarted));
     for (const call of this.#unsent.splice(0)) call.reject(error);
     this.#onClosed?.();
@@ -226,8 +223,6 @@ export class Connection {
     if (!call) throw new RangeError("a reply without a call");
     const reply = decodeReply(body, this.address, call.method);
     this.#inFlight.splice(index, 1);
-    // A refusal says nothing about the calls that it has overtaken.
-    this.#refusals = index === 0 && hasCode(reply, "UNAUTHENTICATED") ? this.#refusals + 1 : 0;
     if (reply instanceof HQueueError) return call.reject(reply);
     if (call.method.startsWith("attach")) this.#early = [];
     call.resolve(reply);

@@ -2,7 +2,6 @@
 
 import { checkData, checkNumber, checkPartition } from "../check";
 import { asHQueueError, HQueueError } from "../errors";
-import { withJobId } from "../job-id";
 import { type Data, encodeMessage, KEY_HEADER } from "../message";
 import { type CallOptions, Link } from "../net/link";
 import { checkOptions } from "../options";
@@ -119,7 +118,7 @@ export class BatchingProducer implements Producer {
     const receipt = new Watched<Receipt>((onStored, onFailed) => {
       resolve = onStored;
       reject = onFailed;
-    }, withJobId);
+    });
     const item: Item = {
       number: this.#lastNumber,
       encoded,

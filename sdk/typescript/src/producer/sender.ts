@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { asHQueueError, hasCode, HQueueError, isTransient, withMaybeStored } from "../errors";
 import * as F from "../fields";
 import { decodeId } from "../id";
+import { storedJobId } from "../job-id";
 import { type Connection, patienceMs } from "../net/connection";
 import type { Link } from "../net/link";
 import { decodeOutcome, encodeMany } from "../put";
@@ -268,8 +269,9 @@ export class Sender<T extends Item> {
     partition.isBusy = false;
     partition.failures = 0;
     this.#layout.noteStored(result, sentAt);
-    for (const [index, id] of result.structs(F.PUBLISH_RESULT_IDS).entries()) {
-      stored[index]?.resolve({ partition: partition.number, id: decodeId(id), duplicate: false, replaced: false });
+    for (const [index, encoded] of result.structs(F.PUBLISH_RESULT_IDS).entries()) {
+      const id = decodeId(encoded);
+      stored[index]?.resolve({ partition: partition.number, id, jobId: storedJobId(partition.number, id), duplicate: false, replaced: false });
     }
     this.#settle(stored);
   }

@@ -11,7 +11,6 @@ export interface Unseen {
 
 /** A promise that may be ignored, and notices when it is not. `await`, `catch` and `Promise.all` all call `then`. */
 export class Watched<T> extends Promise<T> {
-  readonly #complete: ((value: T) => unknown) | undefined;
   #isWatched = false;
   #unseen: Unseen | undefined;
 
@@ -19,13 +18,8 @@ export class Watched<T> extends Promise<T> {
     return Promise;
   }
 
-  /** `complete` gets the value before the application does, and is never called for a promise that is ignored. */
-  constructor(
-    executor: (resolve: (value: T | PromiseLike<T>) => void, reject: (reason: unknown) => void) => void,
-    complete?: (value: T) => unknown,
-  ) {
+  constructor(executor: (resolve: (value: T | PromiseLike<T>) => void, reject: (reason: unknown) => void) => void) {
     super(executor);
-    this.#complete = complete;
     void super.then(undefined, ignore);
   }
 
@@ -34,7 +28,6 @@ export class Watched<T> extends Promise<T> {
     onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
     if (this.#unseen && !this.#isWatched) this.#unseen.count -= 1;
-    if (this.#complete && !this.#isWatched) void super.then(this.#complete, ignore);
     this.#isWatched = true;
     return super.then(onResolved, onRejected);
   }

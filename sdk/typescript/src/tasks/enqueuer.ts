@@ -2,7 +2,7 @@
 
 import { checkNumber } from "../check";
 import { DEFAULT_TIMEOUT_MS } from "../client";
-import { looksLikeJobId, withJobId } from "../job-id";
+import { looksLikeJobId } from "../job-id";
 import type { JobStatus } from "../job-status";
 import type { Log } from "../log";
 import type { Data } from "../message";
@@ -69,7 +69,7 @@ export class Enqueuer {
     const job = new Outgoing(task, value, { ...checkOptions("enqueue", options) });
     await this.pending.track(this.#store([job], this.#sender, checkTimeout(options.timeoutMs ?? this.#timeoutMs), options.signal));
     if (!job.receipt) throw errorOf(job);
-    return withJobId(job.receipt);
+    return job.receipt;
   }
 
   enqueueMany(jobs: Iterable<Job> | AsyncIterable<Job>, { signal, timeoutMs = this.#timeoutMs }: CallOptions, ids?: string[]): Promise<number> {

@@ -1,7 +1,6 @@
 // Enqueues the jobs of an iterable in chunks. It fills one chunk while the previous one is in flight.
 
 import { describe } from "../errors";
-import { receiptJobId } from "../job-id";
 import { abortable, soon } from "../time";
 import { isOutsideTransaction } from "./outbox";
 import { errorOf, notSent, type Outgoing, textOf, type Way } from "./outgoing";
@@ -181,8 +180,8 @@ export class Many {
       for (const { outgoing } of entries) outgoing.error = error;
     }
     for (const { index, job, outgoing } of entries) {
-      const id = this.#ids && outgoing.receipt && receiptJobId(outgoing.receipt);
-      if (id) this.#ids[index] = id;
+      const id = outgoing.receipt?.jobId;
+      if (this.#ids && id) this.#ids[index] = id;
       if (outgoing.receipt) continue;
       this.#isStopped = true;
       this.#failures.push({ index, job, error: errorOf(outgoing), maybeStored: outgoing.maybeStored });

@@ -1,5 +1,4 @@
-// Stores and cancels named jobs. Several jobs can share their first try. One that it has not stored continues alone, which also serves
-// brokers that lack `publishNamedMany`.
+// Stores and cancels named jobs. Several jobs can share their first try. One that it has not stored continues alone.
 
 import { DEFAULT_TIMEOUT_MS } from "../client";
 import { hasCode, HQueueError } from "../errors";
@@ -96,7 +95,7 @@ export class Named {
         else job.receipt = decodeReceipt(outcome);
       }
     } catch (error) {
-      if (!hasCode(error, "UNSUPPORTED", "TOO_LARGE")) for (const job of jobs) fail(job, error);
+      if (!hasCode(error, "TOO_LARGE")) for (const job of jobs) fail(job, error);
     }
   }
 

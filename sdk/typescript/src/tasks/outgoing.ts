@@ -13,7 +13,7 @@ import { outboxParameters } from "./outbox";
 import { randomId } from "./random";
 import type { JobOptions } from "./task";
 
-/** Tells a broker that a job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ. */
+/** Tells a broker that a job has no key. */
 const INVENTED_KEY_PREFIX = "hq-any-";
 /** The broker's limit. */
 const MAX_IDEMPOTENCY_KEY_BYTES = 255;

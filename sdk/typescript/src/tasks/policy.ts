@@ -9,20 +9,11 @@ import type { TaskOptions } from "./task";
 /** The broker's limits. */
 const MAX_TIME_MS = 365 * 86_400_000;
 const MAX_ATTEMPTS = 2 ** 31 - 1;
-/** The default of the option `max-attempts`. */
-const DEFAULT_MAX_ATTEMPTS = 16;
-
-export const IGNORED_POLICIES =
-  "the broker is older than 0.1.4, so it ignores retryMinMs, retryMaxMs, timeoutMs, expiresMs, missed and attempts above max-attempts";
-export const IGNORED_SLOTS = "the broker is older than 0.1.4, so it ignores the option slots, and all tasks share the worker's slots";
 
 export interface Policy {
-  readonly attempts: number | undefined;
   readonly slots: number | undefined;
   /** The TTask. */
   readonly encoded: Uint8Array;
-  /** It does more than lower the attempts, which a worker can do by itself. */
-  readonly needsNewBroker: boolean;
 }
 
 export function policyOf(name: string, options: TaskOptions<unknown>): Policy {
@@ -37,12 +28,9 @@ export function policyOf(name: string, options: TaskOptions<unknown>): Policy {
     .i64(F.TASK_EXPIRES_MS, checkTime("expiresMs", expiresMs))
     .bool(F.TASK_SKIPS_MISSED, missed === "skip");
   if ((retryMinMs ?? 0) > (retryMaxMs ?? Infinity)) throw new RangeError("retryMinMs must not exceed retryMaxMs");
-  const hasTime = (retryMinMs ?? retryMaxMs ?? timeoutMs ?? expiresMs) !== undefined;
   return {
-    attempts,
     slots: slots === undefined ? undefined : checkInteger("slots", slots, 1, MAX_CONCURRENCY),
     encoded: new Uint8Array(task.finish()),
-    needsNewBroker: hasTime || missed === "skip" || (attempts ?? 0) > DEFAULT_MAX_ATTEMPTS,
   };
 }
 

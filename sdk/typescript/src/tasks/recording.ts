@@ -2,7 +2,7 @@
 
 import { checkText } from "../check";
 import { HQueueError } from "../errors";
-import { receiptJobId } from "../job-id";
+import { storedJobId } from "../job-id";
 import type { JobStatus } from "../job-status";
 import { type Data, dataEntries } from "../message";
 import type { Receipt } from "../put";
@@ -33,14 +33,10 @@ export interface Recording {
   readonly enqueued: readonly Readonly<{ task: string; args: unknown } & EnqueueOptions>[];
   /** Every cancel, in order. */
   readonly cancelled: readonly Readonly<{ name: string; key?: Data | undefined }>[];
-  /** Sends jobs to the broker again. */
-  stop(): void;
-}
-
-/** The result of `Tasks.record`. It extends `Recording`, because applications may implement that interface in their tests. */
-export interface JobRecording extends Recording {
   /** The id of every `cancelJob`, in order. */
   readonly cancelledJobs: readonly string[];
+  /** Sends jobs to the broker again. */
+  stop(): void;
 }
 
 export class Recorder {
@@ -68,7 +64,7 @@ export class Recorder {
     this.enqueued.push({ task, args: JSON.parse(value), ...options });
     job.receipt = original ? { ...original.receipt, duplicate: true } : this.#receiptFor(options);
     if (slot && !original) this.#originals.set(slot, { content: contentOf(job), receipt: job.receipt });
-    const jobId = receiptJobId(job.receipt);
+    const { jobId } = job.receipt;
     if (!jobId || job.receipt.duplicate) return;
     this.#isCancelled.set(jobId, false);
     if ((options.cron ?? options.everyMs) !== undefined) this.#schedules.add(jobId);
@@ -79,13 +75,15 @@ export class Recorder {
     const receipt = { partition: 0, duplicate: false, replaced: false };
     const handle = `recorded-${this.enqueued.length}`;
     if (options.name === undefined) {
-      return options.delayMs || options.deliverAt ? { ...receipt, handle } : { ...receipt, id: `${this.enqueued.length}:0` };
+      if (options.delayMs || options.deliverAt) return { ...receipt, handle, jobId: handle };
+      const id = `${this.enqueued.length}:0`;
+      return { ...receipt, id, jobId: storedJobId(receipt.partition, id) };
     }
     const slot = slotOf(options.name, options.key);
     const pending = this.#pending.get(slot);
-    if (pending && options.ifPending === "keep") return { ...receipt, handle: pending, duplicate: true };
+    if (pending && options.ifPending === "keep") return { ...receipt, handle: pending, jobId: pending, duplicate: true };
     this.#pending.set(slot, handle);
-    return { ...receipt, handle, replaced: pending !== undefined };
+    return { ...receipt, handle, jobId: handle, replaced: pending !== undefined };
   }
 
   async cancel(name: string, key: Data | undefined): Promise<boolean> {

@@ -115,7 +115,7 @@ export class Startup {
     try {
       difference = await this.#sender.compareSchedule(name, schedule, { signal: this.#signal });
     } catch (error) {
-      // A broker before 0.1.6 cannot compare them. The next check tries again.
+      // The comparison is only advice, and the next check tries again.
       if (error instanceof HQueueError) return;
       throw error;
     }
@@ -147,7 +147,7 @@ export class Startup {
         if (checked === MAX_CHECKED) break;
       }
     } catch (error) {
-      if (this.#signal.aborted || hasCode(error, "UNSUPPORTED", "CLOSED")) return;
+      if (this.#signal.aborted || hasCode(error, "CLOSED")) return;
       this.#log.write("warn", `cannot list the schedules of queue ${queue}: ${describe(error)}`);
     }
     if (stale.size === 0) return;

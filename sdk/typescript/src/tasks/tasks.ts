@@ -19,8 +19,8 @@ import type { Worker } from "../worker/worker";
 import { decodeArguments, encodeArguments } from "./arguments";
 import { Enqueuer, QueueJob } from "./enqueuer";
 import { type Definition, listener } from "./listener";
-import { IGNORED_POLICIES, IGNORED_SLOTS, policyOf } from "./policy";
-import { type JobRecording, Recorder } from "./recording";
+import { policyOf } from "./policy";
+import { Recorder, type Recording } from "./recording";
 import { Sender } from "./sender";
 import { Startup } from "./startup";
 import type { DeclaredTask, Job, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
@@ -42,8 +42,6 @@ export interface TasksOptions extends QueueOptions {
    * `NaN`, infinities, a `bigint`, a `Map`, a `Set` and a promise are still refused.
    */
   lossyArguments?: boolean | undefined;
-  /** Makes a task's `call` pass its arguments to the handler as they are, without JSON and `parse`. Off by default. */
-  directCalls?: boolean | undefined;
 }
 
 const SUBSCRIBER = "tasks";
@@ -110,8 +108,7 @@ export class Tasks {
     return {
       ...declared,
       call: async (args, context): Promise<Awaited<Result>> => {
-        const { directCalls, lossyArguments } = this.#options;
-        if (directCalls) return await handler(args, { ...directContext(name, "{}"), ...context });
+        const { lossyArguments } = this.#options;
         const direct = directContext(name, encodeArguments(name, args, lossyArguments));
         return await handler(parse(decodeArguments(direct.message.value, lossyArguments)), { ...direct, ...context });
       },
@@ -177,7 +174,6 @@ export class Tasks {
    * - `INVALID` if the id is malformed
    * - `WRONG_STATE` if the id belongs to a schedule, or if the job is queued and the queue has never had a worker
    * - `NOT_FOUND` or `FORBIDDEN` if the queue or the grant is missing
-   * - `UNSUPPORTED` if the broker is 0.1.5 or older
    */
   async cancelJob(jobId: string | undefined, options: CallOptions = {}): Promise<boolean> {
     return this.#enqueuer.cancelJob(checkJobId(jobId), SUBSCRIBER, checkOptions("cancelJob", options));
@@ -231,7 +227,7 @@ export class Tasks {
    * During a recording, `cancelJob` returns true for a job of that recording, whose status is then `skipped` with the reason `cancelled`.
    * It returns false for any other id.
    */
-  record(): JobRecording {
+  record(): Recording {
     const recorder = new Recorder();
     this.#enqueuer.recorder = recorder;
     const stop = () => {
@@ -258,22 +254,10 @@ export class Tasks {
   }
 
   #newLink(startup: Startup): TaskLink {
-    const policies = () => [...this.#definitions.values()].map(({ policy }) => policy);
-    const warned = new Set<string>();
-    const warnOnce = (text: string) => {
-      if (!warned.has(text)) this.#log.write("warn", text);
-      warned.add(text);
-    };
     return {
       log: this.#options.logger && this.#log,
-      list: policies,
-      attemptsOf: (topic) => this.#definitions.get(topic)?.policy.attempts,
-      onAttach: (knowsTasks) => {
-        startup.noteAttach();
-        if (knowsTasks) return;
-        if (policies().some(({ needsNewBroker }) => needsNewBroker)) warnOnce(IGNORED_POLICIES);
-        if (policies().some(({ slots }) => slots !== undefined)) warnOnce(IGNORED_SLOTS);
-      },
+      list: () => [...this.#definitions.values()].map(({ policy }) => policy),
+      onAttach: () => startup.noteAttach(),
     };
   }
 

@@ -4,7 +4,7 @@
 //   call:   80 01 00 01 | length of the name (4) | name | sequence id (4) | struct of the arguments
 //   reply:  80 01 00 02 | the same, with the result in field 0 or an HQueueError in field 1
 
-import { brokerError, HQueueError, tooOld } from "../errors";
+import { brokerError, HQueueError, unknownMethod } from "../errors";
 import * as F from "../fields";
 import { decode, type Struct } from "./reader";
 
@@ -53,10 +53,7 @@ export function decodeReply(frame: Buffer, address: string, method: string): Str
     const thrown = reply.struct(THROWN);
     return thrown ? decodeError(thrown) : reply;
   }
-  if (reply.number(EXCEPTION_KIND) === UNKNOWN_METHOD) {
-    // Every connection starts with `identify`, which all supported brokers have.
-    return tooOld(address, method === "identify" ? undefined : `it lacks the method ${method}`);
-  }
+  if (reply.number(EXCEPTION_KIND) === UNKNOWN_METHOD) return unknownMethod(address, method);
   return new HQueueError("FAILED", `${method} failed: ${reply.text(EXCEPTION_MESSAGE)}`, { retryable: true, maybeStored: true });
 }
 

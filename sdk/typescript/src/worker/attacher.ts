@@ -1,9 +1,9 @@
 // Opens one stream. An address that a broker named is first checked to lead to the same cluster.
 
-import { asHQueueError, HQueueError, tooOld } from "../errors";
+import { asHQueueError, HQueueError } from "../errors";
 import * as F from "../fields";
 import { isUnspecified } from "../net/address";
-import { type Brokers, identify, type Identity } from "../net/brokers";
+import { type Brokers, identify } from "../net/brokers";
 import type { Connection } from "../net/connection";
 import { now } from "../time";
 import { resultOf } from "../wire/framing";
@@ -14,8 +14,8 @@ import { encodeFinished } from "./history";
 import type { Registered } from "./push";
 import type { Subscription } from "./subscription";
 
-/** The limit of a registration's `connections`. More slots need a field that brokers up to 0.1.4 ignore. */
-export const MAX_CONNECTIONS = 256;
+/** The limit of a registration's `connections`. A higher number goes into its `slots`. */
+const MAX_CONNECTIONS = 256;
 
 export interface Attachment {
   connection: Connection;
@@ -37,7 +37,7 @@ export class Unverified extends HQueueError {
 /** What the slot groups of a worker know about their cluster. */
 export interface Cluster {
   /** That of the configured broker that was attached last. */
-  identity?: Identity;
+  id?: string;
 }
 
 export class Attacher {
@@ -61,11 +61,11 @@ export class Attacher {
     try {
       if (!isConfigured && isUnspecified(address)) throw new Unverified(address, "that broker has to advertise its own address");
       return await this.#brokers.dial(address, deadline, async (connection) => {
-        const identity = await identify(connection, this.#subscription.queue, deadline);
-        if (!isConfigured && !isSame(identity, this.#cluster.identity)) throw new Unverified(address, "it belongs to another cluster");
+        const { cluster } = await identify(connection, this.#subscription.queue, deadline);
+        if (!isConfigured && cluster !== this.#cluster.id) throw new Unverified(address, "it belongs to another cluster");
         isTrusted = true;
         const attachment = await this.#register(connection, timeoutMs);
-        if (isConfigured) this.#cluster.identity = identity;
+        if (isConfigured) this.#cluster.id = cluster;
         return attachment;
       });
     } catch (thrown) {
@@ -96,13 +96,7 @@ export class Attacher {
       .data(F.ATTACH_ARGS_CONSUMER_ID, consumerId);
     const sentAt = now();
     const reply = resultOf(await connection.call(method, args.finish(), sentAt + timeoutMs));
-    if (!reply.bool(F.ATTACHED_WORKER)) throw tooOld(connection.address);
     this.#queueId = reply.text(F.ATTACHED_QUEUE_ID) ?? this.#queueId;
     return { connection, reply, registered, taskCount, sentAt };
   }
-}
-
-function isSame(identity: Identity, expected: Identity | undefined): boolean {
-  if (identity.cluster && expected?.cluster) return identity.cluster === expected.cluster;
-  return identity.queueCreatedMs !== undefined && identity.queueCreatedMs === expected?.queueCreatedMs;
 }

@@ -28,8 +28,8 @@ export class Driver {
   readonly #groups: [main: SlotGroup, ...reserved: SlotGroup[]];
   readonly #unposted: Offer[] = [];
   #phase: Phase = "starting";
-  /** The address of the last attach whose broker knew tasks. */
-  #taskBroker: string | undefined;
+  /** The address of the last successful attach. */
+  #lastBroker: string | undefined;
   #ticker: NodeJS.Timeout | undefined;
   #isFlushScheduled = false;
   /** Set if the worker is ending by itself, because a job hangs or a slot group was refused. */
@@ -91,13 +91,12 @@ export class Driver {
   }
 
   #attached(stream: Stream, reply: Struct): void {
-    const knowsTasks = reply.bool(F.ATTACHED_KNOWS_TASKS);
     if (this.#phase === "starting") this.#phase = "running";
-    if (knowsTasks) this.#taskBroker = stream.connection.address;
+    this.#lastBroker = stream.connection.address;
     this.#health.attached(reply.texts(F.ATTACHED_WARNINGS));
     this.#reserveSlots();
     this.#review();
-    this.#post({ kind: "attached", knowsTasks });
+    this.#post({ kind: "attached" });
   }
 
   #addTask(task: WorkerTask): void {
@@ -107,14 +106,14 @@ export class Driver {
     this.#review();
   }
 
-  /** Starts a group for each reservation that has none yet. A broker that does not know tasks sends every job to the main group. */
+  /** Starts a group for each reservation that has none yet. */
   #reserveSlots(): void {
-    if (this.#taskBroker === undefined || this.#phase !== "running") return;
+    if (this.#lastBroker === undefined || this.#phase !== "running") return;
     for (const task of this.#subscription.reservations.splice(0)) {
       this.#post({ kind: "addSlots", memory: this.#starts.grow() });
       const group = new SlotGroup(this.#groups.length, forReservation(this.#subscription, task), this.#context);
       this.#groups.push(group);
-      group.owners.startAt(this.#taskBroker).catch((error) => this.#fail(asHQueueError(error)));
+      group.owners.startAt(this.#lastBroker).catch((error) => this.#fail(asHQueueError(error)));
     }
   }
 

@@ -17,18 +17,12 @@ export function failureOf(thrown: unknown): Failure {
     return { kind: BUSY, reason: fitReason(describe(thrown.message), MAX_REASON_BYTES), retryAfterMs: thrown.retryAfterMs };
   const isRejected = thrown instanceof Reject;
   const errors = [...collect(thrown, new Set())];
-  const causes = wantsDetails() ? errors.slice(1) : [];
-  const reason = causes.reduce(withCause, describe(isRejected ? thrown.message : thrown));
+  const reason = errors.slice(1).reduce<string>(withCause, describe(isRejected ? thrown.message : thrown));
   return {
     kind: isRejected ? REJECTED : FAILED,
     reason: fitReason(reason, MAX_REASON_BYTES),
     trace: shortened(traceOf(errors), MAX_TRACE_BYTES, TRACE_GAP),
   };
-}
-
-/** Details are opt-in, because programs compare reasons, and the grant `monitor` can read them. Deno may forbid reading the variable. */
-function wantsDetails(): boolean {
-  return attempt(() => process.env.HQUEUE_ERROR_DETAILS) === "1";
 }
 
 /** Adds the error, the members of an `AggregateError`, and the causes of each. */
@@ -46,12 +40,15 @@ function membersOf(error: unknown): unknown[] {
   return isAggregate ? Array.prototype.slice.call((error as AggregateError).errors, 0, MAX_ERRORS) : [];
 }
 
-/** Appends an inner error, unless the text quotes it already. Of an object that is no error, only the message is safe to show. */
+/**
+ * Appends an inner error, unless the text quotes it already. Of an object that is no error, only the message is safe to show.
+ * The separator follows even an empty text, because the broker needs it to hide the causes from the grant `monitor`.
+ */
 function withCause(text: string, inner: unknown): string {
   const name = textOf(inner, "name");
   const message = typeof inner === "string" ? inner : textOf(inner, "message");
   if (text.includes(message || name)) return text;
-  return `${text && `${text}; `}caused by: ${[name, message].filter(Boolean).join(": ")}`;
+  return `${text}; caused by: ${[name, message].filter(Boolean).join(": ")}`;
 }
 
 /** The stacks of the errors. Their other properties are left out, because they often hold requests with credentials. */
@@ -78,13 +75,9 @@ function isContinuation(byte: number | undefined): boolean {
   return ((byte ?? 0) & 0xc0) === 0x80;
 }
 
-/** Fits a reason into this much valid UTF-8. It keeps the start, and with details also the end. */
+/** Fits a reason into this much valid UTF-8. */
 export function fitReason(reason: string, maxBytes: number): string {
-  const bytes = Buffer.from(reason);
-  if (bytes.length <= maxBytes || wantsDetails()) return shortened(reason, maxBytes, REASON_GAP);
-  let end = maxBytes;
-  while (isContinuation(bytes[end])) end -= 1;
-  return bytes.toString("utf8", 0, end);
+  return shortened(reason, maxBytes, REASON_GAP);
 }
 
 /** Fits a text into this much valid UTF-8. It keeps the start, which says what has failed, and the end, which often says why. */

@@ -50,12 +50,10 @@ export class Health {
   attached(warnings: readonly string[]): void {
     this.#refusing.clear();
     if (this.#warned.size > MAX_WARNED) this.#warned.clear();
-    for (const warning of warnings) this.warnOnce(warning);
-  }
-
-  warnOnce(warning: string): void {
-    if (!this.#warned.has(warning)) this.log("warn", warning);
-    this.#warned.add(warning);
+    for (const warning of warnings) {
+      if (!this.#warned.has(warning)) this.log("warn", warning);
+      this.#warned.add(warning);
+    }
   }
 
   failed(address: string, what: string, error: HQueueError): void {

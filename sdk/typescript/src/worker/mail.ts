@@ -47,7 +47,7 @@ export type ToApplication =
   | { kind: "error"; error: PlainError; isLast: boolean }
   | { kind: "state"; state: WorkerState; disconnects: number }
   | { kind: "failedForGood"; job: FailedJob; why: string }
-  | { kind: "attached"; knowsTasks: boolean }
+  | { kind: "attached" }
   | { kind: "stopped"; error?: PlainError };
 
 /** An error loses its class and its properties on the way to another thread. */

@@ -11,7 +11,7 @@ import { failureOf } from "./failure";
 import type { FailedJob, Offer } from "./mail";
 import { attemptAt, FAILED, type Failure, REJECTED } from "./push";
 import type { Starts } from "./starts";
-import { AttemptLimit, type TaskLink } from "./tasks";
+import type { TaskLink } from "./tasks";
 
 /** The second argument of a handler. */
 export interface HandlerContext {
@@ -115,16 +115,13 @@ export class Runner {
     const runMessage = async (message: Message): Promise<boolean> => {
       const job = new Job();
       this.#jobs.set(slot, job);
-      const limit = this.#tasks && !push.has(F.PUSH_LAST_ATTEMPT) ? new AttemptLimit(this.#tasks, message) : undefined;
       let failure: Failure | undefined;
       try {
-        limit?.check();
         await handler(message, contextOf(job, stopping));
         consumed += 1;
         if (consumed < messages.length) return false;
       } catch (thrown) {
         failure = failureOf(thrown);
-        if (limit) failure = limit.applyTo(failure);
         if (!job.controller.signal.aborted) this.#logFailure(message, failure, push.bool(F.PUSH_LAST_ATTEMPT));
       }
       finish(failure);

@@ -5,7 +5,7 @@ import * as F from "../fields";
 import type { Brokers } from "../net/brokers";
 import { now } from "../time";
 import type { Struct } from "../wire/reader";
-import { Attacher, type Attachment, type Cluster, MAX_CONNECTIONS } from "./attacher";
+import { Attacher, type Attachment, type Cluster } from "./attacher";
 import { describeJob } from "./frames";
 import type { Health } from "./health";
 import { MAX_CONCURRENCY } from "./lane";
@@ -147,10 +147,6 @@ export class SlotGroup {
     }
     this.machine.opened(stream.lane, registered, now());
     this.#followConcurrency(reply.number(F.ATTACHED_CONNECTIONS));
-    const { concurrency } = this.#subscription;
-    if (concurrency > MAX_CONNECTIONS && !reply.has(F.ATTACHED_SLOTS)) {
-      this.#context.health.warnOnce(`a broker up to version 0.1.4 fills only ${MAX_CONNECTIONS} of the worker's ${concurrency} slots`);
-    }
     this.#context.attached(stream, reply);
     stream.start(this.#streamEvents);
   }

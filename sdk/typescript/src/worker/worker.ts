@@ -140,7 +140,7 @@ class ThreadWorker implements Worker {
         this.#runner.logFinal(mail.job, mail.why);
         break;
       case "attached":
-        this.#tasks?.onAttach(mail.knowsTasks);
+        this.#tasks?.onAttach();
         this.#onStarted?.();
         this.#onStarted = undefined;
         break;
