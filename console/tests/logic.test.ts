@@ -89,7 +89,10 @@ test("a problem leads to the narrowest part of its subject", () => {
   assert.equal(path({ broker: "b" }), "/brokers");
   assert.equal(path({ broker: "b", queue: "q" }), "/queues/q");
   assert.equal(path(message), "/queues/q/partitions/0/messages/1:2");
-  assert.equal(path({ ...message, topic: "a\\\\b&" }), "/queues/q/subscribers/s/tasks?topic=a%5Cb%26");
+  assert.equal(path({ ...message, topic: "a\\\\b&" }), "/queues/q/subscribers/s/tasks?task=a%5Cb%26");
+  const letters = { kind: "dead_letters", queue: "q" };
+  assert.equal(path({ ...letters, subscriber: "s" }), "/queues/q/subscribers/s/dead-letters");
+  assert.equal(path({ ...letters, subscriber: "tasks" }), "/queues/q/subscribers/tasks/jobs?state=dead");
 });
 
 test("a topic is restored from its escaped form, unless it is not UTF-8", () => {
@@ -168,10 +171,10 @@ test("a right-to-left phrase is kept whole, without the text around it", () => {
 test("the attachments of a process make one row, under the name of the main one", () => {
   const own = { name: "a", process: "1", own_slots: true, slots: 2, running: 2 };
   const main = { name: "c", process: "1", slots: 4, running: 1 };
-  const ofOlderBroker = { name: "b", slots: 8, running: 0 };
-  assert.deepEqual(byProcess([own, ofOlderBroker, main]), [
+  const ungrouped = { name: "b", slots: 8, running: 0 };
+  assert.deepEqual(byProcess([own, ungrouped, main]), [
     { name: "c", slots: 6, running: 3, main, ownSlots: [own] },
-    { name: "b", slots: 8, running: 0, main: ofOlderBroker, ownSlots: [] },
+    { name: "b", slots: 8, running: 0, main: ungrouped, ownSlots: [] },
   ]);
 });
 

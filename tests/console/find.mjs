@@ -96,9 +96,9 @@ consoleTest("the id that Django returns finds its job", async ({ t, broker, page
     assert.deepEqual(JSON.parse((await broker.get(`/queues/default/delayed/${handle}`)).messages[0].value), { name });
   }
   const unprefixed = "9f3a5c0e7b1d4e2fa6c8d0b2e4f61a3c";
-  await broker.publish("default", ["from 0.1.3"], { key: unprefixed });
+  await broker.publish("default", ["without a prefix"], { key: unprefixed });
   await find(unprefixed);
-  await ui.seesValue("from 0.1.3");
+  await ui.seesValue("without a prefix");
   await find(`hq-any-${"0".repeat(32)}`);
   await ui.sees("No job has this id");
 

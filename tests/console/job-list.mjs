@@ -203,17 +203,17 @@ consoleTest(
   { principals: { viewer: "monitor:jobs", worker: "consume:jobs:tasks", application: ["monitor:jobs", "produce:jobs"] } },
 );
 
-consoleTest("the URLs of earlier releases still open", async ({ t, broker, page, ui }) => {
+consoleTest("each tab of a queue of tasks opens by its URL", async ({ t, broker, page, ui }) => {
   await startMailer(t, broker);
   const ids = await enqueueInEachState(broker);
   const [partition, time, sequence] = ids.dead.split("-");
   for (const [path, text] of [
-    [`${SUBSCRIBER}/tasks?topic=invoice`, "in charge_card"],
-    [`${SUBSCRIBER}/jobs?topic=refund`, ids.retrying],
-    [`${SUBSCRIBER}/dead-letters?topic=invoice`, ids.dead],
+    [`${SUBSCRIBER}/tasks?task=invoice`, "in charge_card"],
+    [`${SUBSCRIBER}/jobs?task=refund`, ids.retrying],
+    [`${SUBSCRIBER}/dead-letters?task=invoice`, "Value and error"],
     [`${SUBSCRIBER}/delivery`, "Routing"],
     [`${SUBSCRIBER}/workers`, "Slots in use"],
-    [`${SUBSCRIBER}/attempts?topic=invoice`, "Endpoint or error"],
+    [`${SUBSCRIBER}/attempts?task=invoice`, "Endpoint or error"],
     [`${SUBSCRIBER}/checkpoints`, "Browse from here"],
     [`${SUBSCRIBER}/options`, "concurrency-per-key"],
     ["/queues/jobs/subscribers", "Add subscriber"],
@@ -243,7 +243,7 @@ consoleTest("jobs are listed before the first worker has started", async ({ brok
 });
 
 consoleTest("a long error shows its cause in a row of a few lines", async ({ t, broker, page, ui }) => {
-  await startMailer(t, broker, { HQUEUE_ERROR_DETAILS: "1" });
+  await startMailer(t, broker);
   await broker.publish("jobs", [JSON.stringify({ customer: `${"column: value,\n".repeat(200)}the cause` })], {
     topic: "invoice",
   });

@@ -88,7 +88,7 @@ for (const notify of ["endpoint-events", ""]) {
 consoleTest("problems of unknown kinds are shown by their severity and subject", async ({ broker, page, ui }) => {
   await broker.createQueue("q");
   await broker.subscribe("q", "s");
-  // Only a newer broker has these, so they are added to the response.
+  // The broker has no such kinds, so they are added to the response.
   const problems = [
     { kind: "moon_phase", severity: "critical", text: "the moon is <b>full</b>", queue: "q", subscriber: "s" },
     { kind: "tide", severity: "unheard_of", text: "the tide is high", broker: "b1" },

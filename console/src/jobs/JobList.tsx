@@ -133,7 +133,7 @@ function AllButtons({ owner, filter: { states, task, key }, tasks }: Props): VNo
   const mayCancel = states.some((state) =>
     state === "scheduled" ? changesScheduled(owner.name) : state === "running" || PENDING_STATES.includes(state),
   );
-  const letters = `#${subscriberPath(owner.queue, owner.name)}/letters${queryString({ task, key })}`;
+  const letters = `#${subscriberPath(owner.queue, owner.name)}/dead-letters${queryString({ task, key })}`;
   return (
     <>
       {mayRetry && (

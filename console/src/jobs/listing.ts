@@ -13,10 +13,9 @@ export interface JobFilter {
   key?: string;
 }
 
-/** Released URLs call the task `topic`. */
 export const readFilter = (params: URLSearchParams): JobFilter => ({
   states: [...new Set(params.getAll("state"))].filter((state) => LISTED_STATES.includes(state)),
-  task: params.get("task") || params.get("topic") || undefined,
+  task: params.get("task") || undefined,
   key: params.get("key") || undefined,
 });
 

@@ -5,6 +5,8 @@ export type Query = Record<string, string | number | string[] | number[] | null 
 
 /** The subscriber that workers use, unless they name another. */
 export const TASK_SUBSCRIBER = "tasks";
+/** The default subscribers of the SDKs' tasks and of Celery. */
+export const WORKER_SUBSCRIBERS = [TASK_SUBSCRIBER, "celery"];
 
 export const queuePath = (queue: string) => `/queues/${encodeURIComponent(queue)}`;
 export const subscriberPath = (queue: string, name: string) => `${queuePath(queue)}/subscribers/${encodeURIComponent(name)}`;

@@ -17,8 +17,8 @@ type Props = MessageRef & { queue: string };
 const undeliveredFirst = (a: DeliveryStatus, b: DeliveryStatus) =>
   Number(a.state === "delivered") - Number(b.state === "delivered");
 
-/** A broker before 0.1.5 reports no outcome. */
-export const stateOf = ({ outcome, state }: Explanation | DeliveryStatus): string => outcome ?? state;
+/** The broker always sets the outcome, although its schema marks it as optional. */
+export const outcomeOf = ({ outcome }: Explanation | DeliveryStatus): string => outcome!;
 
 export const isFiltered = ({ state, calls }: DeliveryStatus): boolean => state === "filtered" && !calls.length;
 
@@ -69,7 +69,7 @@ function Timeline({ queue, partition, id, status }: Props & { status: DeliverySt
     ) : (
       <a href={subscriber}>Open subscriber</a>
     );
-  const state = stateOf(status);
+  const state = outcomeOf(status);
   const mayStop = useGrants(queue)("admin") && ["in_flight", "waiting"].includes(status.state);
   const actions = (
     <>

@@ -13,6 +13,7 @@ import { Card, Chips, Facts, PageHeader } from "../ui/layout";
 import { Empty, Loaded, Loading, Restricted, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
+import { outcomeOf } from "./Deliveries";
 import { FindJob } from "./FindJob";
 import { locate } from "./locate";
 import { parseReference } from "./reference";
@@ -63,20 +64,20 @@ function ByHandle({ queue, handle }: { queue: string; handle: string }): VNode {
   const [isSettled, setSettled] = useState(false);
   const explanation = useResource<Explanation>(`${queuePath(queue)}/delayed/${handle}/explain`, isSettled ? null : POLL_MS);
   const state = explanation.data?.state;
-  // Before 0.1.4, Django's ids had no prefix, so they look like the handles of another queue.
+  // A stored Django job may have an id without a prefix, which looks like a handle of another queue.
   const mayBeId = useGrants(queue)("consume") && hasStatus(explanation.error, 404);
   useLayoutEffect(() => setSettled(mayBeId || (!!state && state !== "delayed")), [state, mayBeId]);
   const name = useTaskSubscriber(queue);
   if (mayBeId) return <ByInventedId queue={queue} id={handle} />;
   if (name === undefined) return <Loading />;
   if (name && explanation.data && !explanation.data.id) return <Redirect to={jobPagePath({ queue, name }, handle)} />;
-  const pending = ({ state, outcome, text, deliver_at }: Explanation): VNode => (
+  const pending = (put: Explanation): VNode => (
     <Card title="Delayed put" actions={<a href={`#${queuePath(queue)}/delayed`}>Open delayed messages</a>}>
       <Facts
         items={[
           ["Job id", <code>{handle}</code>],
-          ["State", <Badge state={outcome ?? state} />],
-          deliver_at ? ["Due", <Time at={deliver_at} />] : ["Details", text],
+          ["State", <Badge state={outcomeOf(put)} />],
+          put.deliver_at ? ["Due", <Time at={put.deliver_at} />] : ["Details", put.text],
         ]}
       />
     </Card>

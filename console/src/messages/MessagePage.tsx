@@ -8,7 +8,7 @@ import { Redirect } from "../lib/router";
 import { useTaskSubscriber } from "../tasks/subscribers";
 import { Card, PageHeader } from "../ui/layout";
 import { Empty, Loaded, Loading, Notice, Restricted } from "../ui/states";
-import { Deliveries, isFiltered, stateOf } from "./Deliveries";
+import { Deliveries, isFiltered, outcomeOf } from "./Deliveries";
 import { Payload } from "./Payload";
 import { storedJobId } from "./reference";
 
@@ -42,7 +42,7 @@ function Details({ explanation, ...props }: Props & { explanation: Resource<Expl
     <>
       <PageHeader
         title={`Message ${id}`}
-        state={explanation.data && stateOf(explanation.data)}
+        state={explanation.data && outcomeOf(explanation.data)}
         parents={[
           ["Queues", "/queues"],
           [queue, `${queuePath(queue)}/messages`],

@@ -17,8 +17,7 @@ export const OverviewPage = () => (
     <Loaded from={useCluster()}>
       {(cluster) => (
         <>
-          {/* During an upgrade, an older broker may answer, which does not list problems. */}
-          {cluster.problems?.some(needsAttention) === false && (
+          {!cluster.problems.some(needsAttention) && (
             <Notice tone="good">
               <strong>{cluster.partial ? "No problems in the queues that you may monitor." : "No problems."}</strong>
             </Notice>

@@ -18,7 +18,7 @@ export function useClusterPolling(): Resource<ClusterState> {
   const load = async (signal: AbortSignal) => {
     const overview = await get<Overview>("/overview");
     if (!signal.aborted) history.record(overview);
-    const worst = new Map(overview.problems?.toReversed().map((problem) => [problem.queue, problem]));
+    const worst = new Map(overview.problems.toReversed().map((problem) => [problem.queue, problem]));
     const queues = overview.queues.map((queue) => ({
       ...queue,
       traffic: history.of(queue.name),

@@ -16,7 +16,7 @@ import { openDialog } from "../ui/overlays";
 import { Restricted } from "../ui/states";
 import { taskRows } from "./rows";
 
-export const ADVANCED_TABS = ["advanced", "delivery", "attempts", "letters", "checkpoints", "options"];
+export const ADVANCED_TABS = ["advanced", "delivery", "attempts", "dead-letters", "checkpoints", "options"];
 
 const QUEUE_TABS = {
   partitions: "Partitions",
@@ -64,7 +64,7 @@ function Subscriber({ queue, subscriber, tab, filter: { task: topic, key } }: Pr
   const tabs: Tab[] = [
     { id: "delivery", label: "Delivery", content: <Delivery queue={queue} subscriber={subscriber} live={samples} /> },
     { id: "attempts", label: "Attempts", content: <Attempts key={topic} {...list} /> },
-    { id: "letters", label: "Dead letters", count: dead_letters, content: letters },
+    { id: "dead-letters", label: "Dead letters", count: dead_letters, content: letters },
     { id: "checkpoints", label: "Checkpoints", content: <Checkpoints queue={queue} name={name} rows={checkpoints} /> },
     { id: "options", label: "Options", content: <OptionList options={optionsOf(subscriber)} /> },
   ];

@@ -14,15 +14,12 @@ import { Time } from "../ui/Time";
 import { Trace } from "../ui/Trace";
 import type { TaskRow } from "./rows";
 
-/** Enough to look past a few deferrals, which are listed among a topic's attempts too. */
-const ATTEMPTS = 20;
-
 type Failure = MessageRef & { job_id?: string | null; at: string; error?: string | null; trace?: string | null };
 
 /** Attempts lose their traces to newer failures and to a restart, but a dead letter keeps its own. */
 async function latestFailure(path: string, topic: string, readsLetters: boolean): Promise<Failure | null> {
-  const { attempts } = await get<Attempts>(`${path}/attempts`, { topic, limit: ATTEMPTS });
-  const attempt = attempts.find(({ outcome }) => outcome === "failed" || outcome === "rejected") ?? null;
+  const { attempts } = await get<Attempts>(`${path}/attempts`, { topic, outcome: ["failed", "rejected"], limit: 1 });
+  const attempt = attempts[0] ?? null;
   if (attempt?.trace || !readsLetters) return attempt;
   const [letter] = (await get<DeadLetterPage>(`${path}/dead-letters`, { topic, order: "newest", limit: 1 })).dead_letters;
   return letter && (letter.trace || !attempt) ? { ...letter, at: letter.since, error: letter.last_error } : attempt;

@@ -64,7 +64,7 @@ function figureColumns(owner: Owner): Column<TaskRow>[] {
     (...states: string[]) =>
     (task?: string) =>
       listPath(owner, { states, task });
-  const failures = (topic?: string): string => `${subscriberPath(owner.queue, owner.name)}/attempts${queryString({ topic })}`;
+  const failures = (task?: string): string => `${subscriberPath(owner.queue, owner.name)}/attempts${queryString({ task })}`;
   return [
     counter(
       "Queued or retrying",

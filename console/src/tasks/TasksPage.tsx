@@ -8,7 +8,6 @@ import { listPath, readFilter } from "../jobs/listing";
 import { PENDING_STATES } from "../jobs/states";
 import { count, NONE, sum } from "../lib/format";
 import { queuePath, subscriberPath, TASK_SUBSCRIBER } from "../lib/paths";
-import { Redirect } from "../lib/router";
 import { FindJob } from "../messages/FindJob";
 import { Problems } from "../problems/Problems";
 import { Schedules } from "../queue/Schedules";
@@ -35,7 +34,6 @@ export function TasksPage({ owner, subscriber, tab, params }: Props): VNode {
   const { queue, name } = owner;
   const status = useResource<QueueStatus>(`${queuePath(queue)}/status?limit=1`).data;
   const filter = readFilter(params);
-  if (tab === "dead-letters") return <Redirect to={listPath(owner, { ...filter, states: ["dead"] })} />;
   const tasks = subscriber ? taskRows(subscriber, filter.task) : [];
   const processes = byProcess(subscriber?.workers ?? []);
   const tabs: Tab[] = [

@@ -2,9 +2,8 @@
 import { useGrants } from "../api/grants";
 import { useResource } from "../api/resource";
 import type { QueueStatus, Subscription } from "../api/types";
-import { queuePath, TASK_SUBSCRIBER } from "../lib/paths";
+import { queuePath, TASK_SUBSCRIBER, WORKER_SUBSCRIBERS } from "../lib/paths";
 
-const WORKER_SUBSCRIBERS = [TASK_SUBSCRIBER, "celery"];
 /** A queue of tasks has few subscribers, and the status of many is slow. */
 const EXAMINED = 20;
 

@@ -8,9 +8,9 @@ export const SUBSCRIBER = "/queues/jobs/subscribers/tasks";
 export const enqueue = (broker, topic, jobs, fields) => broker.publish("jobs", Array(jobs).fill("{}"), { topic, ...fields });
 
 /** Starts a worker whose task `newsletter` is paused. */
-export async function startMailer(t, broker, variables = {}) {
+export async function startMailer(t, broker) {
   await broker.createQueue("jobs", 2);
-  const worker = await startWorker(t, broker, "mailer.py", variables);
+  const worker = await startWorker(t, broker, "mailer.py");
   await eventually(async () => assert.equal((await broker.get(SUBSCRIBER)).workers.length, 1));
   await broker.post(`${SUBSCRIBER}/pause-topics`, { topics: ["newsletter"] });
   return worker;

@@ -6,8 +6,8 @@ import { promisify } from "node:util";
 const pathOf = (script) => fileURLToPath(new URL(script, import.meta.url));
 
 /** Runs a worker until the test ends. Each script says what `proceed`, a line on its standard input, does, and answers it. */
-export async function startWorker(t, broker, script = "worker.py", variables = {}) {
-  const worker = spawn(process.env.HQUEUE_PYTHON, [pathOf(script)], { env: { ...broker.environment, ...variables } });
+export async function startWorker(t, broker, script = "worker.py") {
+  const worker = spawn(process.env.HQUEUE_PYTHON, [pathOf(script)], { env: broker.environment });
   let errors = "";
   worker.stderr.on("data", (chunk) => (errors += chunk));
   worker.on("close", (code) => code && t.diagnostic(`the worker failed: ${errors}`));
