@@ -39,9 +39,7 @@ mod trace;
 mod webhook;
 mod wire;
 
-#[doc(hidden)]
 pub use api::DeletionPreview;
-#[doc(hidden)]
 pub use catalog::letter_format::is_set_aside;
 pub use hqueue_hbase::store::HBaseOptions;
 pub use hqueue_metadata::{OptionError, SubscriptionConfig, SubscriptionOptions};
@@ -49,16 +47,12 @@ pub use hqueue_security::Security;
 pub use hqueue_storage::store::Durability;
 pub use memory::MIN_MEMORY_LIMIT;
 #[cfg(feature = "postgres")]
-#[doc(hidden)]
 pub use migrate::{MigrationError, MigrationObserver, migrate};
 pub use options::{
     Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, OutboxOptions, PostgresOptions, PostgresUrl,
     ProcessOptions, SMALLEST_TAIL_CACHE, Store, WebhookProxy, memory_limit,
 };
-#[doc(hidden)]
-pub use problem::older as older_brokers;
 pub use startup::Broker;
 pub use startup::StartError;
-#[doc(hidden)]
 pub use subscription::is_for_workers;
 pub use subscription::{NotForwarded, WebhookForwarder};

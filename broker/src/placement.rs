@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::cluster::{Cluster, Feature};
+use hqueue_protocol::generated::TErrorCode;
+
+use crate::cluster::{Cluster, version};
 use crate::refusal::Refusal;
 
 /// The deployment mode, chosen once at startup.
@@ -29,18 +31,14 @@ impl Placement {
         partitions.div_ceil(self.cluster().map_or(1, |cluster| cluster.members.brokers().len().max(1)))
     }
 
-    /// Fails unless every broker supports the features.
-    pub async fn require(&self, features: &[Feature]) -> Result<(), Refusal> {
-        let Some(cluster) = self.cluster() else { return Ok(()) };
-        for feature in features {
-            cluster.versions.check(*feature).await?;
-        }
-        Ok(())
-    }
-
-    /// Like [`require`](Self::require), for a feature that does not concern brokers that are down. Cheap enough for every put.
-    pub fn require_of_running(&self, feature: Feature) -> Result<(), Refusal> {
-        self.cluster().map_or(Ok(()), |cluster| cluster.versions.check_running(feature))
+    /// Fails unless every running member has this broker's version, or a later one. `what` names the request. It does no I/O.
+    pub fn require_upgraded(&self, what: &str) -> Result<(), Refusal> {
+        let Some(brokers) = self.cluster().map(|cluster| cluster.members.brokers()) else { return Ok(()) };
+        let Some((name, broker)) = brokers.iter().find(|(_, broker)| version::is_older(&broker.version, version::CURRENT)) else {
+            return Ok(());
+        };
+        let advice = format!("upgrade broker {name} at {}, which runs {}", broker.address, broker.version);
+        Err(Refusal::new(TErrorCode::WRONG_STATE, format!("{what} needs {} on every broker: {advice}", version::CURRENT)))
     }
 
     /// Whether another broker may have owned one of our partitions a moment ago, or may own it next.

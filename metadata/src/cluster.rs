@@ -15,9 +15,9 @@ pub fn is_balancer_on(node: Option<&Node>) -> bool {
     !node.is_some_and(|node| text(&node.payload).is_ok_and(|text| text.eq_ignore_ascii_case(BALANCER_OFF)))
 }
 
-/// A running broker.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BrokerRecord {
+/// The node of a running broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberRecord {
     /// The advertised `host:port`.
     pub address: String,
     /// Milliseconds since the Unix epoch.
@@ -31,46 +31,26 @@ pub struct BrokerRecord {
     /// Set if the broker accepts TLS.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls: bool,
-}
-
-impl BrokerRecord {
-    pub fn new(address: String, started: i64) -> Self {
-        Self { address, started, version: env!("CARGO_PKG_VERSION").to_owned(), starting: false, tls: false }
-    }
-}
-
-impl Record for BrokerRecord {
-    fn from_payload(payload: &[u8]) -> Result<Self, String> {
-        from_json(payload).and_then(|record: Self| check_address(&record.address).map(|()| record))
-    }
-}
-
-/// The whole payload of a broker's node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct MemberRecord {
-    #[serde(flatten)]
-    pub broker: BrokerRecord,
-    /// Whether the broker can reach the shared store. `None` with local logs, and for a release that reports neither this nor its load.
+    /// Whether the broker can reach the shared store. `None` with local logs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reaches_store: Option<bool>,
     /// The broker has begun to shut down, with a shared store only. It still accepts puts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopping: bool,
-    /// The databases that it has in `--outbox`. Brokers up to 0.1.5 do not report them.
+    /// The databases that it has in `--outbox`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outboxes: Vec<String>,
 }
 
 impl MemberRecord {
-    pub const fn new(broker: BrokerRecord, reaches_store: Option<bool>) -> Self {
-        Self { broker, reaches_store, stopping: false, outboxes: Vec::new() }
+    pub fn new(address: String, started: i64) -> Self {
+        Self { address, started, version: env!("CARGO_PKG_VERSION").to_owned(), ..Self::default() }
     }
 }
 
 impl Record for MemberRecord {
     fn from_payload(payload: &[u8]) -> Result<Self, String> {
-        from_json(payload).and_then(|record: Self| check_address(&record.broker.address).map(|()| record))
+        from_json(payload).and_then(|record: Self| check_address(&record.address).map(|()| record))
     }
 }
 
@@ -86,24 +66,6 @@ pub struct LoadRecord {
 }
 
 impl Record for LoadRecord {}
-
-/// The version that a broker ran when it was last seen.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct VersionRecord {
-    pub version: String,
-    /// Set for the first of the two releases with the version 0.1.0.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub first_release: bool,
-}
-
-impl VersionRecord {
-    pub const fn new(version: String, first_release: bool) -> Self {
-        Self { version, first_release }
-    }
-}
-
-impl Record for VersionRecord {}
 
 /// The current owner of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

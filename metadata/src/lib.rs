@@ -37,7 +37,7 @@ pub use address::{AddressRecord, EndpointRecord, MAX_CONNECTIONS, check_address,
 pub use alter::alter_queue;
 pub use assignment::Assignment;
 pub use checkpoint::Checkpoint;
-pub use cluster::{BrokerRecord, LoadRecord, MarkRecord, MemberRecord, OwnerRecord, StoreKind, VersionRecord, is_balancer_on};
+pub use cluster::{LoadRecord, MarkRecord, MemberRecord, OwnerRecord, StoreKind, is_balancer_on};
 pub use compression::Compression;
 pub use config::{Connections, GiveUpAfter, SubscriptionConfig, WebhookFormat};
 pub use error::{FORMAT_VERSION, MetadataError};

@@ -21,12 +21,6 @@ pub fn broker(name: &str) -> String {
     format!("{BROKERS}/{name}")
 }
 
-/// The node of a [`VersionRecord`](crate::VersionRecord). It is not at the top level, where an unknown node keeps 0.1.0 from
-/// securing the tree.
-pub fn broker_version(name: &str) -> String {
-    format!("{STORE}/{name}")
-}
-
 /// The node of a [`LoadRecord`](crate::LoadRecord).
 pub fn load(broker: &str) -> String {
     format!("{STORE}/load/{broker}")

@@ -44,7 +44,7 @@ fn released_payloads_round_trip() {
     assert_eq!(round_trip::<TopicsRecord>("topics").0, [b"orders".to_vec(), vec![255, 0]]);
     assert_eq!(round_trip::<Assignment>("assignment").counts().into_values().collect::<Vec<_>>(), [2, 2]);
     assert!(round_trip::<OwnerRecord>("owner").epoch > 0);
-    assert_eq!(round_trip::<BrokerRecord>("broker").version, "0.1.0");
+    assert_eq!(round_trip::<MemberRecord>("broker").version, "0.1.0");
     assert_eq!(round_trip::<StoreKind>("store"), StoreKind::Log);
     assert_eq!(Checkpoint::from_payload(&fixture("checkpoint"), 0).unwrap().to_payload(), fixture("checkpoint"));
 }
@@ -95,7 +95,7 @@ fn invalid_payloads_name_the_problem() {
         (TopicsRecord::from_payload(b"\xff").unwrap_err(), "UTF-8"),
         (TopicsRecord::from_payload(b"a,b").unwrap_err(), "cannot be read"),
         (TopicsRecord::from_payload(br#"[""]"#).unwrap_err(), "0 bytes"),
-        (BrokerRecord::from_payload(br#"{"address":"nowhere"}"#).unwrap_err(), "nowhere"),
+        (MemberRecord::from_payload(br#"{"address":"nowhere"}"#).unwrap_err(), "nowhere"),
         (assignment(r#"{"brokers":{"a":"0-9"}}"#), "outside"),
         (assignment(r#"{"brokers":{"a":"0-2","b":"2"}}"#), "two brokers"),
         (assignment(r#"{"brokers":{"a":"-1"}}"#), "invalid partition range"),

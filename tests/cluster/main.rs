@@ -20,7 +20,6 @@ mod lost_replies;
 mod many_subscribers;
 mod member_topics;
 mod missing_data;
-mod mixed_versions;
 mod nodes_by_hand;
 mod notify;
 mod processes_of_one_name;

@@ -12,7 +12,6 @@ use super::access::AccessControl;
 use super::known_outboxes::KnownOutboxes;
 use super::outbox_report::OutboxReports;
 use crate::catalog::QueueRegistry;
-use crate::cluster::Feature;
 use crate::dead_letters::DeadLetters;
 use crate::memory::Budget;
 use crate::memory::Ledger;
@@ -69,9 +68,6 @@ impl Context {
 
     /// Makes the retried jobs of one subscriber, or of all, dead again. It follows a command that has succeeded, and so cannot fail it.
     pub async fn end_retries(&self, queue: &str, subscriber: Option<&str>) {
-        if self.router.placement().require_of_running(Feature::RETRY).is_err() {
-            return;
-        }
         let question = ChangeLetters {
             queue: queue.to_owned(),
             subscriber: subscriber.map(str::to_owned),

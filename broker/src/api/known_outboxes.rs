@@ -8,10 +8,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::context::Context;
-use crate::cluster::Feature;
 use crate::refusal::Refusal;
 
-/// Older brokers refuse to secure a tree that has an unknown node at the top level.
 const PATH: &str = "/store/outboxes";
 
 #[derive(Default, Deserialize, Serialize)]
@@ -71,11 +69,9 @@ pub async fn forget(context: &Context) -> Result<Vec<String>, Refusal> {
     Ok(forgotten)
 }
 
-/// Fails if the list of brokers may be stale, or has one that does not report its outboxes.
+/// Fails if the list of brokers may be stale.
 fn of_running_brokers(context: &Context) -> Result<BTreeSet<String>, Refusal> {
     context.router.require_session()?;
-    let placement = context.router.placement();
-    placement.require_of_running(Feature::FORGET_OUTBOXES)?;
-    let members = placement.cluster().map(|cluster| cluster.members.brokers()).unwrap_or_default();
+    let members = context.router.placement().cluster().map(|cluster| cluster.members.brokers()).unwrap_or_default();
     Ok(members.values().flat_map(|member| &member.outboxes).chain(&context.identity.outboxes).cloned().collect())
 }

@@ -36,7 +36,7 @@ const TRACE: &str = "hq-stack-trace";
 const REMOVED: &str = "hq-removed";
 /// Set on a tombstone after which no dead letter is left. It is only a hint: a reader that ignores it finds the same letters.
 const DRAINED: &str = "hq-drained";
-/// Set on a tombstone: the name of a [`Removal`]. Brokers before 0.1.3 leave it out.
+/// Set on a tombstone: the name of a [`Removal`]. A stored tombstone may lack it.
 const REMOVAL: &str = "hq-removal";
 const FIELDS: &str = "hq-fields";
 /// So many bytes of the start of a reason are kept.

@@ -8,8 +8,8 @@
 //!              the failed attempts since the command
 //! ```
 //!
-//! Producers can set `hq-retry` too, so it counts only with the plus sign. Every release overwrites `hq-attempts` when it stores a letter,
-//! and reads a number with that sign as usual. To 0.1.5, a pending letter is therefore an ordinary one.
+//! Producers can set `hq-retry` too, so it counts only with the plus sign. The broker overwrites `hq-attempts` whenever it stores
+//! a letter, so a producer cannot supply that sign.
 
 use hqueue_protocol::generated::TMessage;
 

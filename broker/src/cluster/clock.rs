@@ -12,7 +12,6 @@ use tokio::time::{sleep, timeout};
 use super::pace::{Pace, retry_startup};
 use crate::tasks::TaskScope;
 
-/// Older brokers refuse to secure a tree that has an unknown node at the top level.
 const PARENT: &str = "/store/clock";
 /// Only a reading finds a jump or a sleep, so an idle broker reads the clock this often. What came due during a sleep waits that long.
 const READ_INTERVAL: Duration = Duration::from_secs(1);

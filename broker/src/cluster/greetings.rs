@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::client::{ClientError, RpcClient};
-use hqueue_protocol::rpc::{ClusterStatus, ClusterStatusArgs, PingArgs};
+use hqueue_protocol::rpc::PingArgs;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -35,7 +35,7 @@ pub async fn greet_members(members: &Members, peers: &Peers, first_round: onesho
                 verify(peers, &broker.address, is_first).await
             } else {
                 let client = peers.probe(&broker.address).with_credentials(peers.credentials(&broker.address));
-                greet(&client).await.err().is_none_or(|error| error.is_unknown_method())
+                greet(&client).await.is_ok()
             };
             is_confirmed.then_some(broker.session)
         });
@@ -55,7 +55,7 @@ async fn verify(peers: &Peers, address: &str, warns: bool) -> bool {
     let client = peers.probe(address);
     let deadline = Instant::now() + WATCH_LAG;
     let mut tries = 0;
-    while let Some(sessions) = sessions(&client).await {
+    while let Ok(sessions) = greet(&client).await {
         if peers.trust.confirm(address, &sessions) {
             return true;
         } else if Instant::now() >= deadline {
@@ -72,15 +72,4 @@ async fn verify(peers: &Peers, address: &str, warns: bool) -> bool {
 
 async fn greet(client: &RpcClient) -> Result<Vec<String>, ClientError> {
     client.with_call_timeout(GREET_TIMEOUT).call_owner::<Greet>(&PingArgs {}).await
-}
-
-async fn sessions(client: &RpcClient) -> Option<Vec<String>> {
-    match greet(client).await {
-        Err(error) if error.is_unknown_method() => {
-            let status = client.call_owner::<ClusterStatus>(&ClusterStatusArgs {}).await.ok()?;
-            let brokers = status.brokers.filter(|_| status.trouble.is_none())?;
-            Some(brokers.into_iter().filter_map(|broker| broker.session).collect())
-        }
-        answer => answer.ok(),
-    }
 }

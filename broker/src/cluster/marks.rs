@@ -45,7 +45,7 @@ struct Highest {
 struct StoredMark {
     #[serde(flatten)]
     mark: MarkRecord,
-    /// Equals the mark's session if its broker confirms. An older release may preserve this field, but writes another session.
+    /// Equals the mark's session if its broker confirms. A stored mark may lack it, or have that of an earlier session.
     #[serde(default)]
     confirms_in: Option<String>,
 }
@@ -193,8 +193,9 @@ mod tests {
         second.close().await;
         marks.reserve(5_000).await.unwrap();
         assert_eq!(marks.highest_and_unconfirmed().await, Ok((7_000, 0)));
-        for older in [r#"{"below": 4000, "session": "0x2"}"#, r#"{"below": 4000, "session": "0x2", "confirms_in": "0x1"}"#] {
-            first.set(&paths::mark("b"), older.as_bytes(), None).await.unwrap();
+        for unconfirmed in [r#"{"below": 4000, "session": "0x2"}"#, r#"{"below": 4000, "session": "0x2", "confirms_in": "0x1"}"#]
+        {
+            first.set(&paths::mark("b"), unconfirmed.as_bytes(), None).await.unwrap();
             assert_eq!(marks.highest_and_unconfirmed().await, Ok((5_000, 4_000)));
         }
         first.set(&paths::mark("b"), b"{", None).await.unwrap();

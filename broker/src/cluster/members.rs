@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hqueue_coordination::{Claim, CoordinationError, SharedCoordinator, Watched, claim, create_all};
-use hqueue_metadata::{BrokerRecord, MemberRecord, Record, paths};
+use hqueue_metadata::{MemberRecord, Record, paths};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -26,7 +26,7 @@ pub struct BrokerInfo {
     pub presence: Presence,
     pub tls: bool,
     pub version: String,
-    /// `None` if it does not say.
+    /// `None` with local logs.
     pub reaches_store: Option<bool>,
     pub is_stopping: bool,
     pub outboxes: Vec<String>,
@@ -93,7 +93,7 @@ impl Members {
 
     /// Our door is open.
     pub fn serve(&self) {
-        self.record.lock().broker.starting = false;
+        self.record.lock().starting = false;
         self.nudge.notify_one();
     }
 
@@ -228,9 +228,8 @@ impl Members {
             let node = watched.node(&paths::broker(&name)).await.map_err(|_| CoordinationError::Closed)?;
             let Some(node) = node else { continue };
             match MemberRecord::from_payload(&node.payload) {
-                Ok(MemberRecord { broker: record, reaches_store, stopping: is_stopping, outboxes, .. }) => {
-                    let presence = if record.starting { Presence::Starting } else { Presence::Serving };
-                    let BrokerRecord { address, tls, version, .. } = record;
+                Ok(MemberRecord { address, tls, version, starting, reaches_store, stopping: is_stopping, outboxes, .. }) => {
+                    let presence = if starting { Presence::Starting } else { Presence::Serving };
                     let session = node.owner_session;
                     let info = BrokerInfo { address, session, presence, tls, version, reaches_store, is_stopping, outboxes };
                     brokers.insert(name, info);
@@ -239,8 +238,8 @@ impl Members {
             }
         }
         let record = self.record();
-        let presence = if record.broker.starting { Presence::Starting } else { Presence::Serving };
-        let expected = (Some(session), &record.broker.address, presence, record.reaches_store, record.stopping);
+        let presence = if record.starting { Presence::Starting } else { Presence::Serving };
+        let expected = (Some(session), &record.address, presence, record.reaches_store, record.stopping);
         let is_it = |b: &BrokerInfo| (b.session, &b.address, b.presence, b.reaches_store, b.is_stopping) == expected;
         let ours = brokers.get(&self.name).is_some_and(is_it);
         self.brokers.send_if_modified(|known| {
@@ -294,7 +293,7 @@ impl Members {
         let is_left = |node: &hqueue_coordination::Node| node.owner_session.is_none_or(|s| s != session && self.book.contains(s));
         match claim(&*self.coordinator, &path, &payload, is_left).await? {
             Claim::Held { .. } => {
-                tracing::info!(broker = self.name, session = %hex(session), address = record.broker.address, "registered");
+                tracing::info!(broker = self.name, session = %hex(session), address = record.address, "registered");
                 Ok(())
             }
             Claim::Taken(node) if node.owner_session == Some(session) => {

@@ -4,7 +4,6 @@
 //! Members     registers this broker and tracks the others
 //! Trust       checks that a member's address leads to that member; `greetings` finds members of a copied cluster
 //! OwnAddress  checks that the advertised address does not lead to another broker
-//! Versions    rejects a Feature until every broker supports it
 //! Balancer    assigns partitions while this broker wins the Election; `spreading` plans, `grace` debounces membership changes
 //!             `outages` leaves out brokers that cannot reach the store, `load` moves partitions off overloaded ones
 //! Claims      creates the owner nodes of our partitions
@@ -17,7 +16,6 @@ mod balancer;
 mod claims;
 mod clock;
 mod election;
-mod features;
 mod grace;
 mod greetings;
 mod lease;
@@ -34,7 +32,7 @@ mod pool;
 mod sessions;
 mod spreading;
 mod trust;
-mod versions;
+pub mod version;
 
 use std::sync::Arc;
 
@@ -42,7 +40,6 @@ pub use self::sessions::SessionBook;
 pub use balancer::Balancer;
 pub use claims::{Claimed, Claims, release};
 pub use clock::ClockKeeper;
-pub use features::Feature;
 pub use greetings::greet_members;
 pub use lease::Lease;
 pub use load::{Traffic, report_load};
@@ -53,7 +50,6 @@ pub use ownership::{Ownership, Stay};
 pub use pace::{Pace, retry_startup};
 pub use peers::{Clients, Peers};
 pub use trust::{Greet, Trust};
-pub use versions::Versions;
 
 /// What a broker among others works with.
 #[derive(Debug)]
@@ -62,7 +58,6 @@ pub struct Cluster {
     pub balancer: Arc<Balancer>,
     pub claims: Claims,
     pub peers: Peers,
-    pub versions: Versions,
     pub own_address: OwnAddress,
 }
 

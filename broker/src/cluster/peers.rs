@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::lines::Lines;
 use super::members::Members;
 use super::pool::Pool;
-use super::trust::{Trust, is_wildcard};
+use super::trust::Trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a broker that has left the cluster may be silent before its calls fail.
@@ -109,9 +109,8 @@ impl Peers {
 }
 
 fn client(address: &str, dial: &DialOptions) -> RpcClient {
-    let addresses = if is_wildcard(address) { Vec::new() } else { vec![address.to_owned()] };
     RpcClient::with_dial_options(
-        &ClientOptions { connect_timeout: CONNECT_TIMEOUT, ..ClientOptions::new(addresses) },
+        &ClientOptions { connect_timeout: CONNECT_TIMEOUT, ..ClientOptions::new(vec![address.to_owned()]) },
         dial.clone(),
     )
 }

@@ -5,7 +5,6 @@
 //! That does not expose a restored copy of the metadata, which has the original cluster's id and lists its brokers until their sessions
 //! expire. So the members that this broker finds when it joins are in doubt until they have seen its session, or have written their node.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -13,15 +12,9 @@ use hqueue_protocol::client::{ClientError, ConnectionCheck, Handshake};
 use hqueue_protocol::rpc::{Identify, IdentifyArgs, Method, PingArgs};
 use parking_lot::Mutex;
 
-use super::features::Release;
 use super::members::{BrokerInfo, Members, hex};
 
 pub(super) const ANY_QUEUE: IdentifyArgs = IdentifyArgs { queue_name: Vec::new() };
-
-/// Whether the address is `0.0.0.0` or `[::]`, which older brokers could advertise. It leads to the machine that dials it.
-pub(super) fn is_wildcard(address: &str) -> bool {
-    address.parse::<SocketAddr>().is_ok_and(|address| address.ip().to_canonical().is_unspecified())
-}
 
 /// Returns the sessions of the brokers that the receiver knows.
 #[derive(Debug)]
@@ -67,11 +60,6 @@ impl Trust {
         *self.doubted.lock() = others.map(|(_, broker)| broker.clone()).collect();
     }
 
-    /// Whether clients may be sent to this member's address.
-    pub fn may_name(&self, address: &str) -> bool {
-        !is_wildcard(address) && !self.doubts(address)
-    }
-
     /// Ends the doubt if the broker at this address has listed this broker's session, and returns whether it has.
     pub(super) fn confirm(&self, address: &str, sessions: &[String]) -> bool {
         let knows_us = self.members.session().is_some_and(|ours| sessions.contains(&hex(ours)));
@@ -80,7 +68,7 @@ impl Trust {
     }
 
     /// The doubt outlasts the member's node, because a call may have been routed just before its session expired.
-    pub(super) fn doubts(&self, address: &str) -> bool {
+    pub fn doubts(&self, address: &str) -> bool {
         let brokers = self.members.brokers();
         let mut doubted = self.doubted.lock();
         let seen = doubted.clone();
@@ -95,28 +83,17 @@ impl Trust {
         if mismatch.is_some() || !self.doubts(address) {
             return Ok(mismatch);
         }
-        let sessions = match handshake.call::<AtOwner<Greet>>(&PingArgs {}).await {
-            // `greetings` asks an older broker in a way that can take too long for a handshake.
-            Err(error) if error.is_unknown_method() => Vec::new(),
-            answer => answer?,
-        };
+        let sessions = handshake.call::<AtOwner<Greet>>(&PingArgs {}).await?;
         let reason = "it has not confirmed that it knows this broker, whose metadata may be a restored copy";
         Ok((!self.confirm(address, &sessions)).then(|| reason.to_owned()))
     }
 
     async fn mismatch(&self, handshake: &mut Handshake<'_>) -> Result<Option<String>, ClientError> {
         let address = handshake.address;
-        let answer = handshake.call::<Identify>(&ANY_QUEUE).await;
+        let identity = handshake.call::<Identify>(&ANY_QUEUE).await?;
         let brokers = self.members.brokers();
         // A broker that has just left still finishes its calls, so nobody may be listed.
         let listed: Vec<_> = brokers.iter().filter(|(_, broker)| broker.address == address).collect();
-        let identity = match answer {
-            Err(error) if error.is_unknown_method() => {
-                let is_old = listed.iter().any(|(_, broker)| Release::of_version(&broker.version) < Some(Release::V0_1_2));
-                return Ok((!is_old).then(|| "it leads to a broker that is not a member of this cluster".to_owned()));
-            }
-            answer => answer?,
-        };
         let name = identity.broker.unwrap_or_default();
         let is_expected = name != self.members.name() && (listed.is_empty() || listed.iter().any(|(listed, _)| **listed == name));
         Ok(if identity.cluster_i_d.as_deref() == Some(self.cluster_id()) {

@@ -38,7 +38,7 @@ use hqueue_metadata::{MetadataStore, QueueState};
 use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{AddDeadLetter, AddDeadLetterArgs, FindDeadLetters, FindDeadLettersArgs, RedeliverArgs};
-pub use offers::{offer_local, redeliver_local};
+pub use offers::offer_local;
 pub use redrive::Redrives;
 pub use retries::{Retries, offer_retries_local};
 pub use selection::Selection;
@@ -108,12 +108,7 @@ impl DeadLetters {
         match self.locate(origin, queue).await? {
             Location::Absent => Ok(Vec::new()),
             Location::Local(letters) => former::find_former_local(&letters, partition, id).await,
-            Location::Remote(owner) => {
-                let found = ask(&owner, FindFormerLetters { queue: queue.name.to_string(), partition, id }).await?;
-                found.ok_or_else(|| {
-                    Refusal::new(TErrorCode::WRONG_STATE, "its owner is too old to search for removed dead letters")
-                })
-            }
+            Location::Remote(owner) => ask(&owner, FindFormerLetters { queue: queue.name.to_string(), partition, id }).await,
         }
     }
 
@@ -122,14 +117,8 @@ impl DeadLetters {
         let Some(owner) = self.router.owner(origin, letters, 0, Access::Write).await? else {
             return store::add_local(letters, messages).await;
         };
-        let owner = owner.in_order();
         let batch = RedeliverArgs { queue_name: letters.wire_name(), subscriber: Vec::new(), partition: 0, messages };
-        if batch.messages.len() == 1 || owner.call_if_supported::<AddDeadLetters>(&batch).await?.is_none() {
-            for letter in batch.messages {
-                owner.call::<AddDeadLetter>(&AddDeadLetterArgs { queue_name: letters.wire_name(), letter }).await?;
-            }
-        }
-        Ok(())
+        Ok(owner.in_order().call::<AddDeadLetters>(&batch).await?)
     }
 
     /// Removes the letters of messages that have been accepted or cancelled since.
@@ -141,10 +130,7 @@ impl DeadLetters {
         match self.locate(origin, &queue).await? {
             Location::Absent => Ok(()),
             Location::Local(letters) => store::remove_accepted(&letters, &accepted).await,
-            Location::Remote(owner) => {
-                let answer = ask(&owner.in_order(), accepted).await?;
-                answer.ok_or_else(|| Refusal::new(TErrorCode::WRONG_STATE, "their owner runs an older release"))
-            }
+            Location::Remote(owner) => ask(&owner.in_order(), accepted).await,
         }
     }
 

@@ -7,9 +7,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hqueue_protocol::generated::{TDeadLetterID, TErrorCode, TMessage, TOffered};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::rpc::{OfferLetters, OfferLettersArgs, Redeliver, RedeliverArgs};
+use hqueue_protocol::rpc::{OfferLetters, OfferLettersArgs};
 use hqueue_protocol::stored::{PutBatch, StoredSlice};
-use tokio::time::Instant;
 
 use super::recipient::{Recipient, WHY_LEFT_OUT, header};
 use super::selection::Letter;
@@ -19,7 +18,7 @@ use crate::refusal::Refusal;
 use crate::subscription::{Commands, Subscription, SubscriptionWorker, Unaccepted};
 use crate::wire::{to_i32, wire_id};
 
-/// A broker before 0.1.3 replies only when its call to the subscriber has ended.
+/// Generous, because an offer that times out fails its letters although they may still be delivered.
 const PEER_TIMEOUT: Duration = Duration::from_secs(50);
 /// Far below the time for which a worker keeps an offer.
 const MAX_WAIT: Duration = Duration::from_secs(1);
@@ -89,40 +88,9 @@ async fn offer_at(peer: Option<&Peer>, queue: &Queue, args: OfferLettersArgs) ->
     let origins = args.messages.iter().map(origin_of).collect();
     let reply = match peer {
         None => offer_local(queue, args).await,
-        Some(peer) => match peer.call_if_supported::<OfferLetters>(&args).await {
-            Ok(Some(reply)) => Ok(reply),
-            Ok(None) => offer_to_older(peer, args).await,
-            Err(error) => Err(error.into()),
-        },
+        Some(peer) => peer.call::<OfferLetters>(&args).await.map_err(Refusal::from),
     };
     reply.unwrap_or_else(|refusal| refused(origins, refusal))
-}
-
-/// A broker before 0.1.3 cannot say which message of a batch has failed, so it gets them one by one.
-async fn offer_to_older(peer: &Peer, args: OfferLettersArgs) -> Result<TOffered, Refusal> {
-    let OfferLettersArgs { queue_name, subscriber, messages, withdraw, .. } = args;
-    let mut args = RedeliverArgs { queue_name, subscriber, partition: 0, messages: Vec::new() };
-    let mut reply = TOffered::new(None, None, None, None, !withdraw);
-    let deadline = Instant::now() + MAX_WAIT;
-    for message in messages {
-        if withdraw || Instant::now() >= deadline {
-            break;
-        }
-        let origin = origin_of(&message);
-        args.partition = origin.partition.unwrap_or_default();
-        args.messages = vec![message];
-        match peer.call::<Redeliver>(&args).await.map_err(Refusal::from) {
-            Ok(0) => break,
-            Ok(_) => note(&mut reply, origin, Ok(())),
-            Err(refusal) if refusal.code == TErrorCode::FAILED => {
-                note(&mut reply, origin, Err(Unaccepted::Failed(refusal.message)))
-            }
-            Err(refusal) if reply.accepted.is_none() && reply.failed.is_none() => return Err(refusal),
-            // The results so far are reported first.
-            Err(_) => break,
-        }
-    }
-    Ok(reply)
 }
 
 /// Serves `offerLetters` for this broker's partitions.
@@ -148,16 +116,6 @@ pub async fn offer_local(queue: &Queue, args: OfferLettersArgs) -> Result<TOffer
         }
     }
     Ok(reply)
-}
-
-/// Serves `redeliver`, which brokers before 0.1.3 call. Returns how many of the messages were accepted.
-pub async fn redeliver_local(queue: &Queue, args: RedeliverArgs) -> Result<i32, Refusal> {
-    let worker = worker_of(queue, &String::from_utf8_lossy(&args.subscriber), args.partition)?;
-    let Some(slice) = slice_of(args.partition, args.messages)? else { return Ok(0) };
-    Commands(&worker).redeliver(slice, true).await.map(to_i32).map_err(|why| match why {
-        Unaccepted::Failed(reason) => Refusal::new(TErrorCode::FAILED, reason),
-        Unaccepted::Untried(reason) => Refusal::new(TErrorCode::WRONG_STATE, reason),
-    })
 }
 
 pub(super) fn worker_of(queue: &Queue, subscriber: &str, partition: i16) -> Result<Arc<SubscriptionWorker>, Refusal> {

@@ -1,7 +1,7 @@
 //! Keeps a subscriber from getting the dead letters of an earlier one with its name, which may have been another customer's.
 //!
-//! A letter is *left out* if the subscriber's conditions on headers exclude it and it is not the subscriber's own. Letters name only
-//! their subscriber's name, because older brokers and SDKs would pass a further header on to consumers. Two facts show whose they are:
+//! A letter is *left out* if the subscriber's conditions on headers exclude it and it is not the subscriber's own. A letter has only
+//! its subscriber's name. Two facts show whose they are:
 //!
 //! - A subscriber that still has its first conditions cannot have made a letter that they exclude. This needs no clock.
 //! - One that has changed them owns the letters that were stored since it was added.

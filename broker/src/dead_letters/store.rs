@@ -85,7 +85,7 @@ pub(super) async fn remove(queue: &Queue, keys: &[Key], why: Removal) -> Result<
     let mut tombstones: Vec<_> =
         keys.iter().zip(letters).map(|(key, id)| letter_format::removal(&key.subscriber, id, why)).collect();
     if let Some(last) = tombstones.last_mut() {
-        // An older broker would otherwise find a replaced letter, once nothing hides that.
+        // Until it has a tombstone, a replaced letter is hidden only by its newer copy.
         bury_replaced(queue, index).await?;
         if index.has_only(&keys) {
             letter_format::mark_drained(last);

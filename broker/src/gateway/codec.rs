@@ -5,7 +5,7 @@ use std::future::ready;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
+use hqueue_protocol::generated::{TErrorCode, TPublishResult, TPutResult};
 use hqueue_protocol::rpc::{self, Method, RpcError};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture};
 use hqueue_protocol::stored::{
@@ -27,18 +27,8 @@ pub(super) fn handle<M: Method<Success: 'static>, F>(call: &Call, handler: impl 
 where
     F: Future<Output = Result<M::Success, Refusal>> + Send + 'static,
 {
-    let started = arguments::<M>(call).map(|args| handler(args).boxed());
+    let started = M::decode_args(call.protocol, &call.args).map(|args| handler(args).boxed());
     reply(call.protocol, started, success::<M> as fn(_, _) -> _)
-}
-
-/// Rejects a filter under the plain name of a method, because an older broker would answer the same call and ignore the filter.
-fn arguments<M: Method>(call: &Call) -> Result<M::Args, RpcError> {
-    let args = M::decode_args(call.protocol, &call.args)?;
-    let name = M::name_for(&args);
-    if name != M::NAME && !call.method.ends_with(name.as_bytes()) {
-        return Err(RpcError::Malformed { method: M::NAME, reason: format!("a filter requires the method {name}") });
-    }
-    Ok(args)
 }
 
 /// Takes a boxed future, so that methods with the same result share its code.
@@ -65,7 +55,7 @@ pub(super) fn messages<M: Method, T: 'static, F>(
 where
     F: Future<Output = Result<Messages<T>, Refusal>> + Send + 'static,
 {
-    let started = arguments::<M>(call).map(|args| handler(args).boxed());
+    let started = M::decode_args(call.protocol, &call.args).map(|args| handler(args).boxed());
     reply(call.protocol, started, move |protocol, messages| match messages {
         Messages::Local(found) => encode(protocol, found)
             .map_or_else(|error| Reply::Failed(format!("stored messages cannot be read: {error}")), Reply::Result),
@@ -127,13 +117,11 @@ pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_mes
         Ok(context) => context,
         Err(refusal) => return Box::pin(ready(failure(protocol, refusal))),
     };
-    let encoded = EncodedPut::of_publish(&call.args, &options).filter(|_| protocol == Protocol::Binary);
-    let is_sequenced = options.producer_id.is_some();
+    let encoded =
+        (protocol == Protocol::Binary).then(|| EncodedPut { owner_method: rpc::Publish::AT_OWNER, args: call.args.clone() });
     let part = PublishPart::new(request.partition, options, Ok(request.batch));
     Box::pin(producer.publish(context, request.queue, part, encoded).map(move |result| match result {
         Ok(receipt) => put_success(protocol, &receipt.into()),
-        // The producer falls back to plain puts, as it would if it had called that owner itself.
-        Err(refusal) if is_sequenced && refusal.reason == Some(TErrorReason::OWNER_TOO_OLD) => Reply::UnknownMethod,
         Err(refusal) => failure(protocol, refusal),
     }))
 }

@@ -70,9 +70,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ReadTrends => status.trends_local,
         calls::ReadUsage => figures.usage_local,
         calls::RemoveAccepted => messages.remove_accepted,
-        calls::ResumeOwnedKey => selected_jobs.resume_key_local,
         calls::SeekPart => seeks.seek_part,
-        calls::SkipOwnedKey => selected_jobs.skip_key_local,
     }
     handle! {
         calls::AddDeadLetters => messages.add_dead_letters,
@@ -87,8 +85,6 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         rpc::TruncateQueue => queues.truncate_local,
         rpc::AlterQueue => alter.alter_local,
         rpc::AddSubscriber => positions.initialize_local,
-        rpc::SeekSubscriber => seeks.seek_local,
-        rpc::SeekOwned => seeks.seek_owned,
         rpc::PreviewSeek => seeks.preview_seek_local,
         rpc::DeleteSubscriber => subscriptions.delete_local,
         rpc::ResumeSubscriber => resumes.resume_local,
@@ -98,7 +94,6 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         rpc::ClusterStatus => status.cluster_local,
         rpc::AddDeadLetter => messages.add_dead_letter,
         rpc::FindDeadLetters => messages.find_dead_letters,
-        rpc::Redeliver => messages.redeliver,
         rpc::OfferLetters => messages.offer_letters,
     }
     Box::pin(ready(Reply::UnknownMethod))

@@ -68,7 +68,6 @@ impl From<Refusal> for Problem {
             Some(TErrorReason::NOT_OWNER) => Some("not_owner"),
             Some(TErrorReason::NO_SESSION) => Some("no_session"),
             Some(TErrorReason::EARLIER_FAILED) => Some("earlier_failed"),
-            Some(TErrorReason::OWNER_TOO_OLD) => Some("owner_too_old"),
             Some(TErrorReason::NOT_STORED) => Some("not_stored"),
             _ => None,
         };

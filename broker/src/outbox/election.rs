@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 
 use super::step::Host;
 use crate::api::RelayState;
-use crate::cluster::Feature;
 
 pub const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long it may take to learn of a new member, or for this broker's previous connection to end.
@@ -100,9 +99,7 @@ impl Candidate {
     }
 
     fn is_member(&self, holder: &Holder) -> bool {
-        let placement = self.host.broker.router.placement();
-        let Some(cluster) = placement.cluster() else { return false };
-        let Some(broker) = holder.broker else { return placement.require_of_running(Feature::OUTBOX_FINGERPRINTS).is_err() };
+        let (Some(cluster), Some(broker)) = (self.host.broker.router.placement().cluster(), holder.broker) else { return false };
         // A holder with this broker's own name and address is its copy.
         let brokers = cluster.members.brokers();
         let mut others = brokers.iter().filter(|(name, _)| *name != cluster.members.name());

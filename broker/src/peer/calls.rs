@@ -1,4 +1,4 @@
-//! The calls between brokers that the IDL does not declare. Their names and fields are the same in every release.
+//! The calls between brokers that the IDL does not declare. During a rolling upgrade, the last release makes and serves them too.
 //!
 //! The exception is `cluster::Greet`, which is part of opening a connection to a peer.
 
@@ -79,12 +79,8 @@ questions! {
     ReadTrends = "readTrends" -> Vec<((String, String), Trend)>;
     ReadUsage = "readUsage" -> Usage;
     RemoveAccepted = "removeAccepted" -> ();
-    /// The answer is the number of partitions in which the key was waiting.
-    ResumeOwnedKey = "resumeOwnedKey" -> u64;
     /// The answer has the partitions whose new checkpoints are stored.
     SeekPart = "seekPart" -> (Vec<i16>, Skipped);
-    /// The answer is the number of the key's messages, and how many of them are not stored as dead letters yet.
-    SkipOwnedKey = "skipOwnedKey" -> (u64, u64);
     InterruptOwnedKey = "interruptOwnedKey" -> Interrupted;
 }
 
@@ -134,7 +130,6 @@ pub struct RemoveAccepted {
     pub partition: i16,
     /// The timestamps and sequence numbers of their messages.
     pub ids: Vec<(i64, i16)>,
-    /// Brokers up to 0.1.5 do not know this, but nothing can be cancelled while one of them runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub are_cancelled: bool,
 }
@@ -200,8 +195,7 @@ pub struct ReadDelayed {
     pub queue: String,
     pub handle: String,
     pub limit: usize,
-    /// How many of its messages to leave out. Brokers up to 0.1.5 ignore it.
-    #[serde(default)]
+    /// How many of its messages to leave out.
     pub skip: usize,
 }
 
@@ -264,7 +258,6 @@ pub struct TaskSamples {
 pub struct Point {
     pub published: f32,
     pub delivered: f32,
-    #[serde(default)]
     pub failed: f32,
     pub lag: u64,
 }
@@ -274,11 +267,9 @@ pub struct ReadJobs {
     pub queue: String,
     pub subscriber: String,
     pub limit: usize,
-    /// A broker before 0.1.4 ignores the topic, and one before 0.1.5 the key.
     #[serde(flatten)]
     pub selector: JobSelector,
-    /// Also count the jobs, and list those that are queued. A broker before 0.1.5 ignores this.
-    #[serde(default)]
+    /// Also count the jobs, and list those that are queued.
     pub with_backlog: bool,
 }
 
@@ -290,6 +281,9 @@ pub struct CommandJobs {
     pub selector: JobSelector,
     pub command: JobCommand,
     pub partitions: Vec<i16>,
+    /// The selector is a whole key under key ordering. Its lanes have the jobs, so no search is needed.
+    #[serde(default)]
+    pub is_whole_key: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -298,7 +292,6 @@ pub enum JobCommand {
     Count,
     Skip,
     Resume,
-    /// Brokers up to 0.1.5 do not have the following ones.
     CountWaiting,
     Cancel,
     /// Like `Cancel`, without counting the jobs.
@@ -358,8 +351,7 @@ pub struct Outline {
     pub state: Option<String>,
     pub lag: u64,
     pub age_ms: u64,
-    /// The lag leaves out some partitions. A broker before 0.1.5 does not say.
-    #[serde(default)]
+    /// The lag leaves out some partitions.
     pub is_partial: bool,
 }
 
@@ -380,8 +372,10 @@ pub struct ReadSighting {
 pub struct Sighting {
     /// The time since a message was last accepted.
     pub accepted_ago: Option<Duration>,
-    /// Only version 0.1.3 reads this and `partitions`. It forgets an outage unless some broker says that messages wait.
+    /// Nothing reads this or `partitions`, but 0.1.6 cannot parse an answer without them.
+    #[serde(skip_deserializing)]
     has_waiting: bool,
+    #[serde(skip_deserializing)]
     partitions: usize,
 }
 
@@ -411,12 +405,9 @@ pub struct Search {
     pub queue: String,
     pub spans: Vec<Span>,
     pub topics: Vec<Vec<u8>>,
-    #[serde(default)]
     pub topic_prefixes: BTreeSet<Vec<u8>>,
-    #[serde(default)]
     pub headers: BTreeMap<String, Vec<u8>>,
     pub key: Option<Vec<u8>>,
-    #[serde(default)]
     pub contains: Option<String>,
     pub limit: usize,
     pub newest_first: bool,
@@ -439,19 +430,15 @@ pub struct IdFields {
     pub sequence: i16,
 }
 
-/// One broker's part of `skipKey`.
+/// One broker's part of `interruptKey`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SkipOwnedKey {
+pub struct InterruptOwnedKey {
     pub queue: String,
     pub subscriber: String,
     pub key: Vec<u8>,
     pub is_dry_run: bool,
     pub partitions: Vec<i16>,
 }
-
-/// One broker's part of `interruptKey`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct InterruptOwnedKey(pub SkipOwnedKey);
 
 /// Asks how many waits a `resume` would end.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -460,16 +447,7 @@ pub struct CountWaits {
     pub subscriber: String,
 }
 
-/// One broker's part of `resumeKey`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ResumeOwnedKey {
-    pub queue: String,
-    pub subscriber: String,
-    pub key: Vec<u8>,
-    pub partitions: Vec<i16>,
-}
-
-/// Like `seekOwned`, and counts what it skips.
+/// One broker's part of a seek.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SeekPart {
     pub queue: String,

@@ -86,14 +86,6 @@ impl Peer {
         self.call_owner::<M>(args).await.map_err(|error| PeerError::new(&self.address, error))
     }
 
-    /// Like [`call`](Self::call), but returns `None` if the broker runs a release that lacks the method.
-    pub async fn call_if_supported<M: Method>(&self, args: &M::Args) -> Result<Option<M::Success>, PeerError> {
-        match self.call_owner::<M>(args).await {
-            Err(ClientError::Exception { .. }) => Ok(None),
-            other => other.map(Some).map_err(|error| PeerError::new(&self.address, error)),
-        }
-    }
-
     /// Returns the binary-encoded result without decoding it.
     pub async fn relay<M: Method>(&self, args: &M::Args) -> Result<Bytes, PeerError> {
         self.call_encoded(M::owner_name_for(args), M::encode_args(Protocol::Binary, args).into()).await
@@ -107,14 +99,6 @@ impl Peer {
 
     pub async fn call_encoded(&self, method: &'static str, args: Bytes) -> Result<Bytes, PeerError> {
         self.send(method, args).await.map_err(|error| PeerError::new(&self.address, error))
-    }
-
-    /// Like [`call_encoded`](Self::call_encoded), but returns `None` if the broker runs a release that lacks the method.
-    pub async fn call_encoded_if_supported(&self, method: &'static str, args: Bytes) -> Result<Option<Bytes>, PeerError> {
-        match self.send(method, args).await {
-            Err(error) if error.is_unknown_method() => Ok(None),
-            other => other.map(Some).map_err(|error| PeerError::new(&self.address, error)),
-        }
     }
 
     pub fn address(&self) -> &str {

@@ -50,7 +50,7 @@ impl Owners for OtherOwners {
         Box::pin(async move {
             let router = self.router.upgrade()?;
             let peer = router.peer(&router.placement().cluster()?.members.brokers().get(broker)?.address).ok()?;
-            ask(&peer, ReadEvidence { queue: queue.to_owned(), subscriber: subscriber.to_owned() }).await.ok()??
+            ask(&peer, ReadEvidence { queue: queue.to_owned(), subscriber: subscriber.to_owned() }).await.ok()?
         })
     }
 }

@@ -55,10 +55,9 @@ impl<Q: Serialize + DeserializeOwned + Send + Sync + 'static> Arguments for Json
     }
 }
 
-/// Returns `None` if the broker runs a release that lacks the call.
-pub async fn ask<Q: Question>(peer: &Peer, question: Q) -> Result<Option<Q::Answer>, Refusal> {
-    let json = peer.call_if_supported::<JsonCall<Q>>(&JsonArgs(question)).await?;
-    json.as_deref().map(serde_json::from_str).transpose().map_err(Refusal::failed)
+pub async fn ask<Q: Question>(peer: &Peer, question: Q) -> Result<Q::Answer, Refusal> {
+    let json = peer.call::<JsonCall<Q>>(&JsonArgs(question)).await?;
+    serde_json::from_str(&json).map_err(Refusal::failed)
 }
 
 /// The answers of the other brokers, and a warning for each that gave none.

@@ -1,4 +1,4 @@
-//! The arguments of `owner:renew` and `owner:unsubscribe`. They add the client's principal to the IDL's arguments, and older brokers skip it.
+//! The arguments of `owner:renew` and `owner:unsubscribe`. They add the client's principal to the IDL's arguments.
 
 use hqueue_protocol::rpc::Arguments;
 use hqueue_security::PrincipalId;

@@ -67,17 +67,13 @@ pub struct Router {
     registry: Arc<QueueRegistry>,
     placement: Placement,
     lease: Lease,
-    started: Moment,
+    /// When this broker started.
+    pub started: Moment,
 }
 
 impl Router {
     pub fn new(registry: Arc<QueueRegistry>, placement: Placement, lease: Lease) -> Self {
         Self { registry, placement, lease, started: Moment::now() }
-    }
-
-    /// No broker of 0.1.0 has routed a put since. What ran before this broker started is unknown.
-    pub fn upgraded_at(&self) -> Moment {
-        self.placement.cluster().map_or(self.started, |cluster| self.started.max(cluster.versions.last_old_broker()))
     }
 
     pub const fn placement(&self) -> &Placement {
@@ -271,21 +267,10 @@ impl Router {
 }
 
 /// The answer to a request that was forwarded to the wrong broker, which has done nothing. The sender routes a put again.
-/// Older brokers recognize it by its exact text.
 pub fn not_owner(queue: &Queue, partition: i16) -> Refusal {
-    not_owner_of(queue.name.as_str(), partition)
-}
-
-fn not_owner_of(name: &str, partition: i16) -> Refusal {
-    Refusal::offline(format!("partition {partition} of queue {name} is offline: the broker that was asked does not hold it"))
-        .because(TErrorReason::NOT_OWNER)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn released_brokers_recognize_a_misrouted_put() {
-        let released = "partition 3 of queue q is offline: the broker that was asked does not hold it";
-        assert_eq!(super::not_owner_of("q", 3).message, released);
-    }
+    Refusal::offline(format!(
+        "partition {partition} of queue {} is offline: the broker that was asked does not hold it",
+        queue.name
+    ))
+    .because(TErrorReason::NOT_OWNER)
 }

@@ -13,7 +13,6 @@
 pub mod findings;
 mod kind;
 pub mod list;
-pub mod older;
 pub mod released;
 pub mod rules;
 pub mod sentence;

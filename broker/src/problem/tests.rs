@@ -1,15 +1,13 @@
 use std::time::Duration;
 
 use hqueue_protocol::generated::{
-    TClusterStatus, TPartitionStatus, TProblem, TQueueStatus, TQueueSummary, TSubscriptionStatus, TTaskStatus, TWorkerStatus,
-    TWorkload,
+    TPartitionStatus, TProblem, TQueueStatus, TSubscriptionStatus, TTaskStatus, TWorkerStatus, TWorkload,
 };
 
 use super::findings::{Excuse, Findings, TaskFindings};
 use super::trend::{Outcomes, TaskTrend};
-use super::{Kind, Severity, list, older, rules, sentence, subscriber};
+use super::{Kind, Severity, list, rules, sentence, subscriber};
 
-/// As a broker before 0.1.4 reports it.
 fn status(name: &str, state: &str, lag: i64) -> TSubscriptionStatus {
     TSubscriptionStatus {
         name: Some(name.into()),
@@ -105,8 +103,11 @@ fn brokers_report_one_problem_with_the_whole_backlog_and_the_latest_error() {
 fn a_list_is_sorted_before_it_is_cut() {
     let mut subscriptions: Vec<_> = (0..150).map(|n| status(&format!("a{n}"), "paused", 1)).collect();
     subscriptions.push(status("zebra", "blocked", 1));
+    for status in &mut subscriptions {
+        subscriber::decide(status, "q", &Findings::default());
+    }
     let mut queue = TQueueStatus { subscriptions: Some(subscriptions), problems: None, ..Default::default() };
-    older::complete_queue(&mut queue);
+    super::status::finish_queue(&mut queue);
     assert_eq!(queue.omitted_problems, Some(51));
     assert_eq!(queue.problems.unwrap()[0].subscriber.as_deref(), Some("zebra"));
 }
@@ -118,27 +119,6 @@ fn a_kind_from_a_newer_broker_keeps_its_name_and_severity() {
     list::arrange(&mut problems);
     assert_eq!(texts(&problems), ["new", "known"]);
     assert_eq!(problems[0].kind.as_deref(), Some("trial"));
-}
-
-#[test]
-fn no_part_of_a_key_in_an_older_warning_survives_hiding() {
-    for key in ["acme", "", "a\" of key \"b"] {
-        let warning = format!("message 1:0 of key \"{key}\" is due");
-        let mut cluster = TClusterStatus {
-            warnings: Some(vec![warning.clone()]),
-            queue_warnings: Some([("q".to_owned(), vec![warning.clone()])].into()),
-            queues: Some(vec![TQueueSummary::default()]),
-            trouble: None,
-            problems: None,
-            ..Default::default()
-        };
-        older::complete_cluster(&mut cluster, |_| None);
-        assert_eq!(cluster.warnings.unwrap(), [warning]);
-        let mut problems = cluster.problems.unwrap();
-        sentence::hide(&mut problems[0]);
-        assert_eq!(texts(&problems), ["message 1:0 of key (hidden) is due"]);
-        assert_eq!(problems[0].queue.as_deref(), Some("q"));
-    }
 }
 
 #[test]

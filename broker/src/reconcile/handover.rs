@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::catalog::{Change, Queue};
-use crate::cluster::{Cluster, Feature, release};
+use crate::cluster::{Cluster, release};
 use crate::subscription::{CheckpointUpdater, Checkpointed, Failures, SubscriptionWorker};
 
 /// How long all subscribers of a partition pause for the calls of some. It is also the time for the checkpoints that only spare the
@@ -89,8 +89,7 @@ impl Handover<'_> {
     async fn hand_over(&self, partition: i16, reason: Reason, turns: &Semaphore) -> Option<i16> {
         let Queue { ownership, inbox, .. } = self.queue;
         let is_owned = self.queue.owns(partition);
-        // Older brokers would send the puts to the next owner during a wait.
-        let can_wait = || is_owned && reason == Reason::Move && self.can_use(Feature::LONG_HANDOVERS);
+        let can_wait = || is_owned && reason == Reason::Move && self.store.outage().is_none();
         let is_collecting = |worker: &Arc<SubscriptionWorker>| worker.collect_last_reports(inbox.waker(Change::Queue));
         if can_wait() && !ownership.is_draining(partition) && self.workers(partition).iter().any(is_collecting) {
             return None;
@@ -106,12 +105,8 @@ impl Handover<'_> {
         Some(partition)
     }
 
-    fn can_use(&self, feature: Feature) -> bool {
-        self.store.outage().is_none() && self.cluster.versions.check_running(feature).is_ok()
-    }
-
     fn can_leave_calls(&self) -> bool {
-        self.can_use(Feature::FORMER_CALLS) && self.cluster.members.has_successor()
+        self.store.outage().is_none() && self.cluster.members.has_successor()
     }
 
     /// Returns true if the handover need not wait for any call. Repeating it costs no further wait.

@@ -228,7 +228,7 @@ impl<'a> QueueReconciler<'a> {
         Ok(queue)
     }
 
-    /// Whether the metadata proves that this broker has opened the queue before. The store may not know: earlier releases kept no
+    /// Whether the metadata proves that this broker has opened the queue before. The store may not know: a directory may have no
     /// manifest, and a backup can predate the queue.
     async fn was_stored_here(&self, record: &QueueRecord) -> Result<bool, Refusal> {
         let coordinator = self.parent.metadata.coordinator();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use hqueue_coordination::SharedCoordinator;
-use hqueue_metadata::{BrokerRecord, MetadataStore};
+use hqueue_metadata::{MemberRecord, MetadataStore};
 use hqueue_protocol::client::{ClientOptions, RpcClient};
 use hqueue_protocol::generated::{TFetch, TMessage, TQueueSpec, TSubscriberSpec};
 use hqueue_protocol::rpc::{self, Method};
@@ -174,7 +174,7 @@ impl Broker {
             cluster_id,
             outboxes: Vec::new(),
         };
-        let (record, push) = (BrokerRecord::new(identity.address.clone(), Moment::now().0), cluster.switch.dial(&host));
+        let (record, push) = (MemberRecord::new(identity.address.clone(), Moment::now().0), cluster.switch.dial(&host));
         let applicant = Applicant {
             identity: &identity,
             record,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hqueue_coordination::NodeKind;
-use hqueue_metadata::{BrokerRecord, Record, paths};
+use hqueue_metadata::{MemberRecord, Record, paths};
 use hqueue_protocol::dial::DialOptions;
 
 use super::advertised::advertised;
@@ -190,7 +190,7 @@ async fn start_services(
         cluster_id: if config.is_cluster() { cluster_id } else { uuid::Uuid::new_v4().to_string() },
         outboxes: config.outboxes.iter().map(|outbox| outbox_name(&outbox.url)).collect(),
     };
-    let record = BrokerRecord { tls: access.is_secured(), ..BrokerRecord::new(identity.address.clone(), Moment::now().0) };
+    let record = MemberRecord { tls: access.is_secured(), ..MemberRecord::new(identity.address.clone(), Moment::now().0) };
     let coordinator = metadata.coordinator();
     let placement = if config.is_cluster() {
         secure_cluster(&access, &**coordinator, zookeeper.as_deref(), &identity.name, address, &identity.address).await?;

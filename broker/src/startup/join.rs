@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::SharedCoordinator;
-use hqueue_metadata::{BrokerRecord, MemberRecord, MetadataStore};
+use hqueue_metadata::MemberRecord;
 use hqueue_protocol::dial::DialOptions;
 use tokio::sync::oneshot;
 
 use super::advertised::AdvertiseError;
 use crate::api::{AccessControl, BrokerIdentity};
-use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, OwnAddress, Peers, SessionBook, Trust, Versions, greet_members};
+use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, OwnAddress, Peers, SessionBook, Trust, greet_members};
 use crate::placement::Placement;
 use crate::tasks::TaskScope;
 
@@ -20,7 +20,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
 /// A broker that is about to join.
 pub struct Applicant<'a> {
     pub identity: &'a BrokerIdentity,
-    pub record: BrokerRecord,
+    pub record: MemberRecord,
     /// Whether the operator chose the advertised address.
     pub is_address_given: bool,
     pub book: Arc<SessionBook>,
@@ -43,9 +43,7 @@ impl Applicant<'_> {
         cluster.peers.trust.doubt_present_members();
         scope.spawn(Arc::clone(&cluster.balancer).run(scope.stop.clone()));
         let (tracked, (first_round, greeted)) = (Arc::clone(&cluster), oneshot::channel());
-        scope.spawn_until_stop(async move {
-            tokio::join!(tracked.versions.run(&tracked.peers), greet_members(&tracked.members, &tracked.peers, first_round));
-        });
+        scope.spawn_until_stop(async move { greet_members(&tracked.members, &tracked.peers, first_round).await });
         let _ = tokio::time::timeout(GREETING_TIMEOUT, greeted).await;
         Ok(if is_shared { Placement::Shared(cluster) } else { Placement::Pinned(cluster) })
     }
@@ -53,8 +51,8 @@ impl Applicant<'_> {
     fn into_cluster(self, coordinator: &SharedCoordinator, is_shared: bool) -> Cluster {
         let Self { identity, record, is_address_given, book, dial, access } = self;
         let BrokerIdentity { name, address, cluster_id, outboxes, .. } = identity;
-        let mut record = MemberRecord::new(BrokerRecord { starting: is_shared, ..record }, is_shared.then_some(true));
-        record.outboxes.clone_from(outboxes);
+        let record =
+            MemberRecord { starting: is_shared, reaches_store: is_shared.then_some(true), outboxes: outboxes.clone(), ..record };
         let members =
             Arc::new(Members::new(Arc::clone(coordinator), Arc::clone(&book), cluster_id.clone(), name.clone(), record));
         let trust = Trust::new(Arc::clone(&members));
@@ -68,7 +66,6 @@ impl Applicant<'_> {
                 broker: name.clone(),
             },
             peers: Peers::new(Arc::clone(&members), trust, dial, tls, access.accepts_plaintext()),
-            versions: Versions::new(MetadataStore::new(Arc::clone(coordinator)), Arc::clone(&members), !is_shared),
             own_address: OwnAddress::new(is_address_given.then(|| address.clone())),
             members,
         }

@@ -7,6 +7,7 @@ mod data_folder;
 mod identity;
 pub mod join;
 pub mod listeners;
+mod peers;
 mod permissions;
 #[cfg(feature = "postgres")]
 mod postgres;

@@ -6,9 +6,10 @@ use std::path::Path;
 
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
 use hqueue_coordination::{CoordinationError, Coordinator};
-use hqueue_metadata::{BrokerRecord, Record, paths};
+use hqueue_metadata::paths;
 use hqueue_protocol::server::{Plaintext, Server, ServerSecurity};
 
+use super::peers::peers;
 use super::permissions::restrict;
 use super::start_error::StartError;
 use crate::api::AccessControl;
@@ -83,15 +84,6 @@ async fn check_unsecured(coordinator: &dyn Coordinator, own_name: &str) -> Resul
         return Ok(());
     }
     Err(CoordinationError::Failed("every running broker of this cluster uses --security: pass it to this one too".to_owned()))
-}
-
-async fn peers(coordinator: &dyn Coordinator, own_name: &str) -> Result<Vec<(String, BrokerRecord)>, CoordinationError> {
-    let mut peers = Vec::new();
-    for name in coordinator.children(paths::BROKERS).await?.unwrap_or_default().into_iter().filter(|name| name != own_name) {
-        let node = coordinator.get(&paths::broker(&name)).await?;
-        peers.extend(node.and_then(|node| BrokerRecord::from_payload(&node.payload).ok()).map(|record| (name, record)));
-    }
-    Ok(peers)
 }
 
 pub fn secure_server(access: &AccessControl, server: Server) -> Server {

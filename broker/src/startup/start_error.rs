@@ -11,6 +11,7 @@ use super::advertised::AdvertiseError;
 use super::data_folder::DataFolderError;
 use super::identity;
 use super::store_kind::StoreKindError;
+use crate::cluster::version::LAST_RELEASE;
 use crate::options::OptionsError;
 
 /// Why a broker did not start.
@@ -32,6 +33,11 @@ pub enum StartError {
          --store log, or with another directory"
     )]
     HasLog { data: String },
+    #[error(
+        "broker {name} at {address} runs {version}, which cannot be in a cluster with this version: upgrade it to {LAST_RELEASE} \
+         first, or stop it. A broker that was killed is listed until its session expires"
+    )]
+    OldMember { name: String, address: String, version: String },
     #[error("the metadata store cannot be used: {0}")]
     Coordination(#[from] CoordinationError),
     #[error(transparent)]

@@ -17,7 +17,7 @@ pub enum StoreKindError {
     Other { known: StoreKind, ours: StoreKind },
 }
 
-/// Marks a cluster with its own state tables. It is part of the recorded namespace, so that older releases refuse to join.
+/// Marks a cluster with its own state tables. It is stored as a suffix of the namespace.
 const OWN_TABLES: &str = "/own-tables";
 
 pub fn hbase(cluster: String, namespace: &str, has_own_tables: bool) -> StoreKind {
@@ -46,7 +46,7 @@ async fn get_or_create(metadata: &MetadataStore, ours: &StoreKind) -> Result<Sto
         if let Some(known) = metadata.get(paths::STORE).await? {
             return Ok(known.record);
         }
-        // Queues that are older than this node were created when the log was the only store.
+        // Metadata that has queues but not this node is that of local logs.
         metadata.create(paths::STORE, if metadata.queue_names().await?.is_empty() { ours } else { &StoreKind::Log }).await?;
     }
 }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn queues_of_earlier_versions_are_in_logs() {
+    async fn queues_without_a_recorded_store_are_in_logs() {
         let folder = tempfile::tempdir().unwrap();
         let metadata = MetadataStore::new(Arc::new(EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap()));
         metadata.create_node(&paths::queue("q"), &[]).await.unwrap();

@@ -19,6 +19,7 @@ use hqueue_storage::store::{Durability, StoreError};
 use super::config::{Backend, Config};
 use super::data_folder::DataFolder;
 use super::identity;
+use super::peers::check_versions;
 use super::start_error::StartError;
 use super::store_kind;
 use crate::cluster::BrokerMarks;
@@ -58,7 +59,7 @@ impl Stores {
             Backend::Postgres(postgres) => {
                 let (coordinator, store) = super::postgres::open(postgres, folder, memory.tail_cache).await?;
                 let metadata = MetadataStore::new(coordinator);
-                let cluster_id = identity::check(&metadata, folder, false).await?;
+                let cluster_id = check_cluster(&metadata, folder, false).await?;
                 ((metadata, cluster_id), store)
             }
             #[cfg(not(feature = "postgres"))]
@@ -78,8 +79,14 @@ async fn open_metadata(
         Some(zookeeper) => MetadataStore::new(zookeeper),
         None => MetadataStore::new(Arc::new(open_embedded(folder)?)),
     };
-    let cluster_id = identity::check(&metadata, folder, is_embedded).await?;
+    let cluster_id = check_cluster(&metadata, folder, is_embedded).await?;
     Ok((metadata, cluster_id))
+}
+
+/// Returns the cluster's id, if this broker may join it.
+async fn check_cluster(metadata: &MetadataStore, folder: &DataFolder, is_embedded: bool) -> Result<String, StartError> {
+    check_versions(&**metadata.coordinator(), &folder.broker_name()?).await?;
+    Ok(identity::check(metadata, folder, is_embedded).await?)
 }
 
 /// Waits for a session. Returns `None` for a broker without ZooKeeper.

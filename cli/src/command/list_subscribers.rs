@@ -2,7 +2,6 @@
 
 use clap::Args;
 use hqueue::{Admin, Error, SubscriptionReport};
-use hqueue_broker::older_brokers;
 use hqueue_protocol::generated::TSubscriptionStatus;
 use hqueue_protocol::rpc;
 
@@ -34,7 +33,5 @@ impl ListSubscribers {
 }
 
 pub(super) async fn fetch(admin: &Admin, queue: &str) -> Result<Vec<TSubscriptionStatus>, Error> {
-    let mut subscribers = admin.call::<rpc::ListSubscribers>(&rpc::ListSubscribersArgs { queue_name: queue.into() }).await?;
-    older_brokers::complete_subscribers(queue, &mut subscribers);
-    Ok(subscribers)
+    admin.call::<rpc::ListSubscribers>(&rpc::ListSubscribersArgs { queue_name: queue.into() }).await
 }

@@ -3,7 +3,6 @@
 use clap::Args;
 use futures_util::stream::{self, StreamExt};
 use hqueue::{Admin, ClusterReport, QueueReport};
-use hqueue_broker::older_brokers;
 use hqueue_protocol::generated::TClusterStatus;
 use hqueue_protocol::rpc;
 
@@ -51,8 +50,7 @@ impl Status {
     }
 
     async fn show_queue(&self, admin: &Admin, queue: &str) -> Result<(), Failure> {
-        let mut status = admin.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: queue.into() }).await?;
-        older_brokers::complete_queue(&mut status);
+        let status = admin.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: queue.into() }).await?;
         let problems = Problems::of_queue(&status).with_job_ids(self.job_ids);
         self.keep_checking(if self.connection.is_json() {
             print_json(&hqueue_json::QueueStatus::from(status))
@@ -63,11 +61,9 @@ impl Status {
     }
 
     async fn show_cluster(&self, admin: &Admin) -> Result<(), Failure> {
-        let mut status = admin.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?;
+        let status = admin.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?;
         let is_json = self.connection.is_json();
-        let is_older = status.problems.is_none();
-        let subscribers = if is_json && !is_older { Subscribers::new() } else { subscribers(admin, &status).await };
-        older_brokers::complete_cluster(&mut status, |queue| subscribers.get(queue)?.as_ref().ok().cloned());
+        let subscribers = if is_json { Subscribers::new() } else { subscribers(admin, &status).await };
         let problems = Problems::of_cluster(&status).with_job_ids(self.job_ids);
         self.keep_checking(if is_json {
             print_json(&hqueue_json::ClusterStatus::from(status))

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hqueue_coordination::zookeeper::{ZooKeeperCoordinator, ZooKeeperOptions};
 use hqueue_coordination::{Ended, SessionState, SharedCoordinator, Watched};
-use hqueue_metadata::{BrokerRecord, MetadataError, MetadataStore, Record, paths};
+use hqueue_metadata::{MemberRecord, MetadataError, MetadataStore, Record, paths};
 use hqueue_protocol::client::ChangingAddresses;
 use hqueue_protocol::log_gate::LogGate;
 use tokio::sync::watch;
@@ -132,7 +132,7 @@ async fn read_brokers(watched: &mut Watched) -> Result<Vec<String>, Ended> {
     let mut addresses = Vec::with_capacity(nodes.len());
     for path in &nodes {
         let Some(node) = watched.node(path).await? else { continue };
-        match BrokerRecord::from_payload(&node.payload).map(|broker| broker.address) {
+        match MemberRecord::from_payload(&node.payload).map(|broker| broker.address) {
             Ok(address) if is_wildcard(&address) => tracing::warn!(broker = address, reason = WILDCARD, "ignoring a broker"),
             Ok(address) if !addresses.contains(&address) => addresses.push(address),
             Ok(_) => {}

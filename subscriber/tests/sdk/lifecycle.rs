@@ -1,7 +1,7 @@
 //! Clients that outlive their queue, meet another cluster, or shut down.
 
 use hqueue::{DeliveryOrder, ErrorCode, HQueue, Listeners, QueueSpec, SubscriberState, Subscription};
-use hqueue_metadata::{BrokerRecord, MetadataStore, Record, paths};
+use hqueue_metadata::{MemberRecord, MetadataStore, Record, paths};
 use hqueue_protocol::rpc::{ListSubscribers, ListSubscribersArgs};
 
 use crate::support::cluster::Cluster;
@@ -55,7 +55,7 @@ async fn an_address_in_zookeeper_that_leads_to_another_cluster_is_not_used() {
     foreign.queue("q", 1).await;
     let queue = cluster.create_queue(&cluster.connect().await, 1).await;
     cluster.brokers[0].stop().await;
-    let record = BrokerRecord::new(foreign.address(), 0).to_payload();
+    let record = MemberRecord::new(foreign.address(), 0).to_payload();
     MetadataStore::new(cluster.nodes.clone()).create_node(&paths::broker("moved"), &record).await.unwrap();
     eventually("the check", || async { queue.put("t", "v").await.unwrap_err().to_string().contains("another cluster") }).await;
     foreign.stop().await;

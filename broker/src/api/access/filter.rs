@@ -7,7 +7,7 @@ use hqueue_protocol::generated::{
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
 
-use crate::problem::{Kind, list, older, released, sentence};
+use crate::problem::{Kind, list, released, sentence};
 use crate::webhook::without_excerpt;
 
 /// Implemented on a method's arguments. A filtered method implements it only for its Thrift result, so a front end cannot convert
@@ -185,7 +185,7 @@ fn hide_details(principal: &Principal, queue: &[u8], explanation: &mut TExplanat
             status.calls.iter_mut().flatten().for_each(|call| call.trace = None);
             let results = status.calls.iter_mut().flatten().map(|call| &mut call.result);
             results.chain([&mut status.last_error]).flatten().for_each(hide_excerpt);
-            status.text = status.redacted_text.take().or_else(|| status.text.as_deref().map(older::redact_explanation));
+            status.text = status.redacted_text.take();
         }
     }
 }

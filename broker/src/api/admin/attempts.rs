@@ -18,7 +18,6 @@ use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
-use crate::cluster::Feature;
 use crate::peer::calls::ReadAttempts;
 use crate::peer::{Access, Route, ask_all};
 use crate::refusal::Refusal;
@@ -77,13 +76,7 @@ impl Attempts {
                 self.list_local(context, ReadAttempts { filter, ..question }).await?
             }
         };
-        // An older broker ignores the topic and the cursor.
-        attempts.extend(remote.into_iter().flatten().filter(|attempt| attempt.ends_search || filter.matches(attempt)));
-        // The search for successes came with the list of jobs.
-        if filter.topic_of_successes().is_some() && self.broker.router.placement().require_of_running(Feature::JOB_LIST).is_err()
-        {
-            warnings.push("attempts may be missing: a broker before 0.1.6 does not find successes by their topic".to_owned());
-        }
+        attempts.extend(remote.into_iter().flatten());
         warnings.extend((0..queue.partitions()).find_map(|partition| {
             match self.broker.router.route(&queue, partition, Access::Read) {
                 Route::Offline(reason) => Some(format!("attempts may be missing: {reason}")),

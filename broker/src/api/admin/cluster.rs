@@ -76,7 +76,6 @@ impl ClusterAdmin {
     ) -> Result<Vec<TLostPartitions>, Refusal> {
         let broker = args.broker.trim();
         let lost = self.partitions_of_down_broker(broker).await?;
-        self.broker.router.placement().require_of_running(Feature::DECOMMISSION)?;
         if !args.dry_run {
             for (queue, partitions) in &lost {
                 let reset = |p| self.broker.metadata.reset_checkpoint_counts(queue, p);

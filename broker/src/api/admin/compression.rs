@@ -6,26 +6,21 @@ use hqueue_protocol::text::is_keyword;
 use hqueue_storage::admin::StoreAdmin;
 
 use crate::api::context::Context;
-use crate::cluster::Feature;
 use crate::refusal::Refusal;
 
 /// The attribute by which the original HQueue selects one of HBase's codecs. The local log uses zstd for all of them.
 const ATTRIBUTE: &str = "hbase.hqueue.compression";
 const CODECS: [&str; 6] = ["gz", "snappy", "lz4", "zstd", "lzo", "bzip2"];
 
-/// Completes the record of a new queue. The attribute is read only here, so an upgrade compresses no existing queue.
-pub(super) async fn select(broker: &Context, spec: &TQueueSpec, record: &mut QueueRecord) -> Result<(), Refusal> {
-    if record.compression() != Compression::None {
-        broker.router.placement().require(&[Feature::COMPRESSION]).await?;
-    }
+/// Completes the record of a new queue. The attribute is read only here, so it does not affect a stored queue.
+pub(super) fn select(broker: &Context, spec: &TQueueSpec, record: &mut QueueRecord) {
     let names_codec = record.configuration.get(ATTRIBUTE).is_some_and(|name| CODECS.iter().any(|codec| is_keyword(name, codec)));
     if names_codec && spec.compression.as_deref().is_none_or(str::is_empty) && !broker.store.capabilities().is_shared {
         record.set_compression(Compression::Zstd);
     }
-    Ok(())
 }
 
-pub(super) async fn check_change(broker: &Context, old: &QueueRecord, new: &QueueRecord) -> Result<(), Refusal> {
+pub(super) fn check_change(broker: &Context, old: &QueueRecord, new: &QueueRecord) -> Result<(), Refusal> {
     if old.compression() == new.compression() {
         return Ok(());
     }
@@ -36,7 +31,7 @@ pub(super) async fn check_change(broker: &Context, old: &QueueRecord, new: &Queu
             store.name
         )));
     }
-    broker.router.placement().require(&[Feature::COMPRESSION]).await
+    Ok(())
 }
 
 /// The store's notices about settings without effect.

@@ -99,8 +99,7 @@ impl DelayedAdmin {
         let (queue, partition) = (self.broker.registry.find(question.queue.as_bytes()).await?, handle.partition());
         if partition < queue.partitions() {
             if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-                let too_old = format!("upgrade the broker at {} to read its delayed messages", owner.address());
-                return ask(&owner, question).await?.ok_or_else(|| Refusal::new(TErrorCode::WRONG_STATE, too_old));
+                return ask(&owner, question).await;
             }
             let _permit = self.reads.acquire().await;
             if let Some(put) = queue.delayed.read(handle).await? {

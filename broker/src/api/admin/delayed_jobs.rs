@@ -16,15 +16,13 @@ use hqueue_storage::delayed::Handle;
 use tokio::time::{Instant, timeout_at};
 
 use super::delayed::{PEER_TIMEOUT, local_partitions, page_size, read_cursor, wire_put};
-use super::place::ask_owner;
 use super::selector::read_selector;
 use crate::api::context::Context;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
-use crate::cluster::Feature;
 use crate::delayed::Listed;
 use crate::peer::calls::{CancelOwnedPuts, DelayedSearch, SearchDelayed};
-use crate::peer::{Access, JsonArgs, not_owner};
+use crate::peer::{Access, JsonArgs, ask, not_owner};
 use crate::refusal::Refusal;
 use crate::wire::{to_i32, to_i64};
 
@@ -146,7 +144,6 @@ impl DelayedJobs {
     /// Returns the next matches in handle order. A round ends where the first broker has stopped, so no put is returned twice.
     async fn next_round(&self, queue: &Queue, search: &mut Search) -> Result<Vec<TDelayedPut>, Refusal> {
         let router = &self.broker.router;
-        router.placement().require_of_running(Feature::JOB_SELECTORS)?;
         let question = JsonArgs(search.question.clone());
         let (local, remote) = tokio::join!(
             self.search_local(search.context, JsonArgs(search.question.clone())),
@@ -190,7 +187,7 @@ impl DelayedJobs {
         let cancel = |(partition, handles)| async move {
             let part = CancelOwnedPuts { queue: queue.name.to_string(), partition, handles };
             match self.broker.router.owner(context.origin, queue, partition, Access::Write).await? {
-                Some(owner) => ask_owner(&owner, part).await,
+                Some(owner) => ask(&owner, part).await,
                 None => self.cancel_local(context, part).await,
             }
         };

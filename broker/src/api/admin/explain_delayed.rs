@@ -40,9 +40,7 @@ impl DelayedExplainer {
             return Err(Refusal::not_found(format!("the handle {handle} does not belong to queue {}", queue.name)));
         }
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-            let too_old = format!("the owner of partition {partition} cannot explain a handle: upgrade it");
-            let explained = owner.call_if_supported::<rpc::ExplainDelayed>(&args).await?;
-            return explained.ok_or_else(|| Refusal::new(TErrorCode::WRONG_STATE, too_old));
+            return Ok(owner.call::<rpc::ExplainDelayed>(&args).await?);
         }
         if !args.subscriber.is_empty() {
             self.records.require(&queue, &String::from_utf8_lossy(&args.subscriber)).await?;

@@ -9,14 +9,13 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 
-use super::place::{PEER_TIMEOUT, Place, ask_owner, not_keyed};
+use super::place::{PEER_TIMEOUT, Place, not_keyed};
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
-use crate::cluster::Feature;
 use crate::partition::{Found, look_up};
-use crate::peer::Access;
-use crate::peer::calls::{InterruptOwnedKey, SkipOwnedKey};
+use crate::peer::calls::InterruptOwnedKey;
+use crate::peer::{Access, ask};
 use crate::refusal::Refusal;
 use crate::subscription::{Commands, Interrupted, KeyUnskippable, Uninterrupted};
 use crate::wire::{job_id, read_id, to_i64};
@@ -36,7 +35,6 @@ impl JobCommands {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let id = read_id(&args.id)?;
         let partition = args.partition;
-        self.broker.router.placement().require_of_running(Feature::INTERRUPT)?;
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
             return Ok(owner.dedicated(PEER_TIMEOUT).call::<rpc::InterruptMessage>(&args).await?);
         }
@@ -56,7 +54,6 @@ impl JobCommands {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let id = read_id(&args.id)?;
         let partition = args.partition;
-        self.broker.router.placement().require_of_running(Feature::RESUME_MESSAGE)?;
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
             return Ok(owner.within(PEER_TIMEOUT).call::<rpc::ResumeMessage>(&args).await?);
         }
@@ -84,11 +81,10 @@ impl JobCommands {
             return Err(not_keyed(&subscriber));
         }
         let router = &self.broker.router;
-        router.placement().require_of_running(Feature::INTERRUPT)?;
-        let all = SkipOwnedKey { queue: queue.name.to_string(), subscriber, key, is_dry_run, partitions: Vec::new() };
+        let all = InterruptOwnedKey { queue: queue.name.to_string(), subscriber, key, is_dry_run, partitions: Vec::new() };
         let mut parts = Vec::new();
         for (owner, partitions) in router.by_owner(&queue, queue.partitions_or_all(&record.partitions), "nothing is skipped")? {
-            parts.push(self.interrupt_key_at(context, owner, InterruptOwnedKey(SkipOwnedKey { partitions, ..all.clone() })));
+            parts.push(self.interrupt_key_at(context, owner, InterruptOwnedKey { partitions, ..all.clone() }));
         }
         let result = total(join_all(parts).await).map_err(|refusal| {
             let effect = if is_dry_run { "" } else { "; messages in other partitions may have been skipped" };
@@ -109,11 +105,11 @@ impl JobCommands {
     ) -> Result<Interrupted, Refusal> {
         let Some(address) = owner else { return self.interrupt_key_local(context, part).await };
         let peer = self.broker.router.peer(&address)?.dedicated(PEER_TIMEOUT);
-        ask_owner(&peer, part).await
+        ask(&peer, part).await
     }
 
     pub async fn interrupt_key_local(&self, _: RequestContext, part: InterruptOwnedKey) -> Result<Interrupted, Refusal> {
-        let SkipOwnedKey { queue, subscriber, key, is_dry_run, partitions } = part.0;
+        let InterruptOwnedKey { queue, subscriber, key, is_dry_run, partitions } = part;
         let queue = self.broker.registry.find(queue.as_bytes()).await?;
         let mut parts = Vec::new();
         for partition in partitions {

@@ -39,7 +39,7 @@ pub(super) async fn of_messages(router: &Router, queue: &Queue, messages: &[(i16
     let find = |(owner, messages): (Option<String>, BTreeSet<_>)| async move {
         let Some(address) = owner else { return find_delayed(queue, messages).await.ok() };
         let peer = router.peer_for(queue, &address).ok()?.within(PEER_TIMEOUT);
-        ask(&peer, FindDelayedJobs { queue: queue.name.to_string(), messages }).await.ok()?
+        ask(&peer, FindDelayedJobs { queue: queue.name.to_string(), messages }).await.ok()
     };
     let delayed: BTreeMap<_, _> = join_all(by_owner.into_iter().map(find)).await.into_iter().flatten().flatten().collect();
     let id_of = |&(partition, id): &(i16, MessageId)| {

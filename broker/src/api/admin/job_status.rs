@@ -49,9 +49,7 @@ impl JobStatuses {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let partition = job.partition();
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-            let status = owner.call_if_supported::<rpc::GetJobStatus>(&args).await?;
-            let too_old = format!("the owner of partition {partition} cannot tell the state of a job: upgrade it");
-            return status.ok_or_else(|| Refusal::new(TErrorCode::WRONG_STATE, too_old));
+            return Ok(owner.call::<rpc::GetJobStatus>(&args).await?);
         }
         let subscriber = String::from_utf8_lossy(&args.subscriber);
         let subscriber = Some(&*subscriber).filter(|name| !name.is_empty());

@@ -18,7 +18,6 @@ use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
-use crate::cluster::Feature;
 use crate::partition::{Found, look_up};
 use crate::peer::calls::ReadJobs;
 use crate::peer::job_calls::{FindDelayedJobs, JobIds};
@@ -64,10 +63,6 @@ impl JobLists {
     pub async fn select(&self, context: RequestContext, args: rpc::SelectJobsArgs) -> Result<TJobs, Refusal> {
         let all = question(&args.queue_name, &args.subscriber, args.limit)?;
         let selector = read_selector(args.selector)?;
-        // By topic, an older broker still lists its running and waiting jobs, and the count is a lower bound.
-        if selector.key.is_some() {
-            self.broker.router.placement().require_of_running(Feature::JOB_SELECTORS)?;
-        }
         self.list_everywhere(context, ReadJobs { selector, with_backlog: true, ..all }).await
     }
 
@@ -85,11 +80,7 @@ impl JobLists {
         };
         let (local, (remote, mut warnings)) = tokio::join!(self.list_local(context, question.clone()), ask_others);
         let mut found = local?;
-        for mut other in remote {
-            // A broker before 0.1.4 ignores the topic.
-            let has_topic = |job: &Job| selector.matches_topic(job.topic.as_deref().unwrap_or_default());
-            other.tried.running.retain(has_topic);
-            other.tried.waiting.retain(has_topic);
+        for other in remote {
             found.merge(other, *limit);
         }
         warnings.extend((0..queue.partitions()).find_map(|partition| match router.route(&queue, partition, Access::Read) {

@@ -121,7 +121,7 @@ impl Leftovers {
         let question = ForgetWaiting { queue: name.to_owned(), uid: record.uid };
         self.forget(&question).await?;
         if let Placement::Pinned(_) = self.broker.router.placement() {
-            // An older broker does not know the call. A record that stays matches no checkpoint, and only takes space.
+            // A broker may be down. A record that stays matches no checkpoint, and only takes space.
             ask_all(&self.broker.router, question).await;
             self.broker.metadata.preassign(name, &assign(record.partitions, found)?).await?;
         }

@@ -67,9 +67,7 @@ impl MessageAdmin {
         let expected = Some(&args.expected_id).filter(|id| !id.is_empty()).map(|id| id.parse::<MessageId>());
         let expected = expected.transpose().map_err(Refusal::invalid)?;
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-            let skipped = owner.dedicated(FORWARD_TIMEOUT).call_if_supported::<rpc::SkipMessage>(&args).await?;
-            return skipped
-                .ok_or_else(|| wrong_state(format!("the owner of partition {partition} does not support skip: upgrade it")));
+            return Ok(owner.dedicated(FORWARD_TIMEOUT).call::<rpc::SkipMessage>(&args).await?);
         }
         let name = &*String::from_utf8_lossy(&args.subscriber);
         if !self.records.require(&queue, name).await?.reads(partition) {
@@ -105,8 +103,7 @@ impl MessageAdmin {
     pub async fn resend(&self, context: RequestContext, args: rpc::ResendMessageArgs) -> Result<TResent, Refusal> {
         let (queue, partition, id) = (self.broker.registry.find(&args.queue_name).await?, args.partition, read_id(&args.id)?);
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-            let resent = owner.dedicated(FORWARD_TIMEOUT).call_if_supported::<rpc::ResendMessage>(&args).await?;
-            return resent.ok_or_else(|| wrong_state(format!("the owner of partition {partition} cannot resend: upgrade it")));
+            return Ok(owner.dedicated(FORWARD_TIMEOUT).call::<rpc::ResendMessage>(&args).await?);
         }
         let name = &*String::from_utf8_lossy(&args.subscriber);
         if !self.records.require(&queue, name).await?.reads(partition) {
@@ -199,13 +196,11 @@ impl MessageAdmin {
         match self.dead_letters.locate(context.origin, &queue).await? {
             Location::Absent => Ok(Vec::new()),
             Location::Local(letters) => dead_letters::locate_local(&letters, &args.subscriber, &args.ids).await,
-            Location::Remote(owner) => {
-                let found = owner.call_if_supported::<rpc::LocateDeadLetters>(&args).await?;
-                found.ok_or_else(|| wrong_state("the owner of the dead letters cannot locate them: upgrade it".to_owned()))
-            }
+            Location::Remote(owner) => Ok(owner.call::<rpc::LocateDeadLetters>(&args).await?),
         }
     }
 
+    /// 0.1.6 calls this for a single letter.
     pub async fn add_dead_letter(&self, context: RequestContext, args: rpc::AddDeadLetterArgs) -> Result<(), Refusal> {
         let letters = self.broker.registry.find(&args.queue_name).await?;
         self.dead_letters.add(context.origin, &letters, vec![args.letter]).await
@@ -240,11 +235,6 @@ impl MessageAdmin {
     ) -> Result<Vec<FormerLetter>, Refusal> {
         let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
         self.dead_letters.find_former(context.origin, &queue, question.partition, question.id).await
-    }
-
-    pub async fn redeliver(&self, _: RequestContext, args: rpc::RedeliverArgs) -> Result<i32, Refusal> {
-        let queue = self.broker.registry.find(&args.queue_name).await?;
-        dead_letters::redeliver_local(&queue, args).await
     }
 
     pub async fn change_letters(&self, context: RequestContext, question: ChangeLetters) -> Result<ChangedLetters, Refusal> {

@@ -12,7 +12,6 @@ use hqueue_storage::delayed::{PutName, Recurrence};
 use super::delayed::{DelayedAdmin, slice, wire_put};
 use crate::api::RequestContext;
 use crate::api::context::Context;
-use crate::cluster::Feature;
 use crate::delayed::{Listed, NameAction};
 use crate::peer::calls::{NameVisit, VisitName};
 use crate::peer::{Access, JsonArgs, not_owner};
@@ -61,7 +60,6 @@ impl NamedPuts {
     ) -> Result<Option<TDelayedPut>, Refusal> {
         Naming::check_name(&name, &key).map_err(Refusal::invalid)?;
         let queue = self.broker.registry.find(queue).await.map_err(Refusal::not_stored)?;
-        self.broker.router.placement().require_of_running(Feature::NAMED_PUTS)?;
         let places = queue.places_of_name(&name, &key);
         let visit = NameVisit { queue: queue.name.to_string(), partition: places.home, among: places.among, name, key, action };
         for partition in places.former.into_iter().chain([places.home]) {
@@ -95,7 +93,6 @@ impl NamedPuts {
         context: RequestContext,
         args: rpc::ListSchedulesArgs,
     ) -> Result<Vec<TDelayedPut>, Refusal> {
-        self.broker.router.placement().require_of_running(Feature::NAMED_PUTS)?;
         let rpc::ListSchedulesArgs { queue_name, after_handle, limit } = args.clone();
         let page = rpc::ListDelayedArgs { queue_name, after_handle, limit };
         self.delayed.page::<rpc::ListSchedules>(context, Listed::Schedules, &page, &args).await

@@ -5,19 +5,16 @@ use hqueue_protocol::rpc;
 
 use super::subscriptions::{SubscriptionAdmin, UPDATE_TIMEOUT, no_changes};
 use crate::api::RequestContext;
-use crate::cluster::Feature;
 use crate::memory::limit;
 use crate::refusal::Refusal;
 
 impl SubscriptionAdmin {
     pub async fn pause_topics(&self, context: RequestContext, args: rpc::PauseTopicsArgs) -> Result<(), Refusal> {
         let topics = check(args.topics)?;
-        self.broker.router.placement().require(&[Feature::PAUSED_TOPICS]).await?;
         let pause = |record: &mut SubscriberRecord| record.options.pause_topics(&topics).map_err(Refusal::invalid);
         self.change_paused_topics(context, &args.queue_name, &args.subscriber, pause).await
     }
 
-    /// This also works after an older broker has joined the cluster.
     pub async fn unpause_topics(&self, context: RequestContext, args: rpc::UnpauseTopicsArgs) -> Result<(), Refusal> {
         let topics = check(args.topics)?;
         let unpause = |record: &mut SubscriberRecord| {

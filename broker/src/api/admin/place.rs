@@ -7,7 +7,6 @@ use hqueue_protocol::generated::TErrorCode;
 
 use crate::catalog::Queue;
 use crate::cluster::Stay;
-use crate::peer::{Peer, Question, ask};
 use crate::refusal::Refusal;
 use crate::subscription::Uncancelled;
 use crate::subscription::{KeyUnskippable, SubscriptionWorker};
@@ -71,12 +70,6 @@ impl Place<'_> {
             )),
         }
     }
-}
-
-/// Has another broker carry out its part of a command.
-pub(in crate::api) async fn ask_owner<Q: Question>(owner: &Peer, part: Q) -> Result<Q::Answer, Refusal> {
-    let too_old = || wrong_state(format!("broker {} does not support this command: upgrade it", owner.address()));
-    ask(owner, part).await?.ok_or_else(too_old)
 }
 
 pub(in crate::api) fn not_keyed(subscriber: &str) -> Refusal {

@@ -18,7 +18,6 @@ use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::letter_format::{dead_letter_queue, is_dead_letter_queue};
 use crate::catalog::{Unavailable, check_ownership_quota, create_queue, queue_exists, wait_until_served};
-use crate::cluster::Feature;
 use crate::memory::Size;
 use crate::memory::limit;
 use crate::peer::SETTLE_TIMEOUT;
@@ -51,13 +50,10 @@ impl QueueAdmin {
     /// Validates a new queue's settings. Returns its name, its record, and notices about its configuration.
     pub(super) async fn check(&self, spec: &TQueueSpec) -> Result<(QueueName, QueueRecord, Vec<String>), Refusal> {
         let (name, mut record) = QueueRecord::from_spec(spec, Moment::now().0).map_err(Refusal::invalid)?;
-        compression::select(&self.broker, spec, &mut record).await?;
+        compression::select(&self.broker, spec, &mut record);
         check_size_limit(&*self.broker.store, &record)?;
         self.broker.store.check_settings(&record.configuration).map_err(Refusal::invalid)?;
         let notices = compression::notices(&*self.broker.store, &record);
-        if record.dedup_window_ms.is_some() {
-            self.broker.router.placement().require(&[Feature::DEDUP_WINDOW]).await?;
-        }
         Ok((name, record, notices))
     }
 
@@ -66,7 +62,6 @@ impl QueueAdmin {
         let (name, record, mut notices) = self.check(&args.spec).await?;
         let name = name.as_str();
         if args.spec.adopt == Some(true) {
-            self.broker.router.placement().require(&[Feature::ADOPT]).await?;
             notices.extend(self.adopt(name, record).await?);
             if let Err(refusal) = former_counts::recover(&self.broker, &self.delayed, context, name).await {
                 notices.push(format!(
@@ -94,7 +89,7 @@ impl QueueAdmin {
         let (placement, exists) = (self.broker.router.placement(), self.broker.metadata.queue(name).await?.is_some());
         let (letters, mut selected, mut notices) = (dead_letter_queue(name), Vec::new(), Vec::new());
         for (name, mut record) in [(name, record.clone()), (&letters, record.for_dead_letters(record.created))] {
-            let found = self.leftovers.select(name, &mut record).await?;
+            let found = self.leftovers.select(name, &mut record);
             selected.extend((!found.is_empty()).then_some((name, record, found)));
         }
         match selected.first() {

@@ -10,7 +10,7 @@ use futures_util::stream::{self, StreamExt};
 use hqueue_metadata::{Checkpoint, Progress, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TSeekPreview, TSkippedMessages};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::rpc::{self, MoveSubscriberArgs, SeekOwnedArgs, SeekSubscriberArgs};
+use hqueue_protocol::rpc::{self, MoveSubscriberArgs, SeekSubscriberArgs};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::seek_count::SeekCounter;
@@ -20,7 +20,6 @@ use crate::api::subscribers::positions::{absolute, check_name, check_partitions,
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::{Change, Queue};
-use crate::cluster::Feature;
 use crate::partition::number_after;
 use crate::peer::calls::{SeekPart, Skipped};
 use crate::peer::{Access, Route, ask};
@@ -35,8 +34,7 @@ const EXPIRY_TIMEOUT: Duration = Duration::from_secs(2);
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// This broker is not notified when another one has claimed a partition, so it asks again.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// Before a position, this keeps a checkpoint that is further back where it is. A broker that does not know it rejects the position,
-/// and so skips nothing either.
+/// Before a position, this keeps a checkpoint that is further back where it is.
 pub const BACKWARD_ONLY: &str = "back:";
 
 #[derive(Debug)]
@@ -63,11 +61,8 @@ impl Seeks {
         let queue = self.broker.registry.find(&queue_name).await?;
         let name = &*String::from_utf8_lossy(&subscriber);
         let (prefix, position) = split_prefix(&position);
-        if keep_waiting {
-            if prefix == BACKWARD_ONLY {
-                return Err(Refusal::invalid("`keep_waiting` and `backward_only` exclude each other"));
-            }
-            self.broker.router.placement().require_of_running(Feature::KEEP_WAITING)?;
+        if keep_waiting && prefix == BACKWARD_ONLY {
+            return Err(Refusal::invalid("`keep_waiting` and `backward_only` exclude each other"));
         }
         let position = format!("{prefix}{}", absolute(parse_position(Some(position))?, Moment::now()));
         let partitions = self.partitions_to_seek(&queue, name, partitions).await?;
@@ -150,41 +145,7 @@ impl Seeks {
     }
 
     async fn seek_at(&self, address: String, part: SeekPart) -> Result<(Vec<i16>, Skipped), Refusal> {
-        let owner = self.broker.router.peer(&address)?.within(PEER_TIMEOUT);
-        if let Some(answer) = ask(&owner, part.clone()).await? {
-            return Ok(answer);
-        }
-        let SeekPart { queue, subscriber, position, partitions, keep_waiting } = part;
-        if keep_waiting {
-            let message = format!("broker {address} does not support seek --keep-waiting: upgrade it");
-            return Err(Refusal::new(TErrorCode::WRONG_STATE, message));
-        }
-        // A release before 0.1.4 does not count.
-        let skips_nothing = position == "earliest" || position.starts_with(BACKWARD_ONLY);
-        let skipped = if skips_nothing { Skipped::default() } else { Skipped::unknown() };
-        let args = SeekOwnedArgs { queue_name: queue.into(), subscriber: subscriber.into(), position, partitions };
-        if let Some(moved) = owner.call_if_supported::<rpc::SeekOwned>(&args).await? {
-            return Ok((moved, skipped));
-        }
-        // Release 0.1.0 does not say which partitions it has moved.
-        let SeekOwnedArgs { queue_name, subscriber, position, partitions } = args;
-        let args = SeekSubscriberArgs { queue_name, subscriber, position, partitions };
-        owner.call::<rpc::SeekSubscriber>(&args).await?;
-        Ok((args.partitions, skipped))
-    }
-
-    /// Serves a broker of release 0.1.0, which sends every partition to every broker.
-    pub async fn seek_local(&self, context: RequestContext, args: SeekSubscriberArgs) -> Result<(), Refusal> {
-        let SeekSubscriberArgs { queue_name, subscriber, position, partitions } = args;
-        self.seek_owned(context, SeekOwnedArgs { queue_name, subscriber, position, partitions }).await.map(drop)
-    }
-
-    /// Serves a broker of a release before 0.1.4.
-    pub async fn seek_owned(&self, _: RequestContext, args: SeekOwnedArgs) -> Result<Vec<i16>, Refusal> {
-        let SeekOwnedArgs { queue_name, subscriber, position, partitions } = args;
-        let queue = String::from_utf8_lossy(&queue_name).into_owned();
-        let part = SeekPart { queue, subscriber: check_name(&subscriber)?, position, partitions, keep_waiting: false };
-        self.seek_here(&part, &mut Skipped::default()).await
+        ask(&self.broker.router.peer(&address)?.within(PEER_TIMEOUT), part).await
     }
 
     pub async fn seek_part(&self, _: RequestContext, part: SeekPart) -> Result<(Vec<i16>, Skipped), Refusal> {

@@ -13,14 +13,14 @@ use tokio::time::{Instant, sleep};
 
 use super::delayed_jobs::DelayedJobs;
 use super::jobs::{CONCURRENT_PARTITIONS, SEARCH_TIME};
-use super::place::{PEER_TIMEOUT, Place, ask_owner, not_keyed, wrong_state};
+use super::place::{PEER_TIMEOUT, Place, not_keyed, wrong_state};
 use super::selector::read_selector;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
-use crate::cluster::Feature;
-use crate::peer::calls::{Affected, CommandJobs, JobCommand, ResumeOwnedKey, SkipOwnedKey};
+use crate::peer::ask;
+use crate::peer::calls::{Affected, CommandJobs, JobCommand};
 use crate::refusal::Refusal;
 use crate::subscription::{Commands, Selected, SkippedKey};
 use crate::wire::to_i64;
@@ -34,13 +34,6 @@ pub struct SelectedJobs {
     broker: Arc<Context>,
     records: Arc<SubscriberRecords>,
     delayed: Arc<DelayedJobs>,
-}
-
-#[derive(Clone)]
-struct Plan {
-    jobs: CommandJobs,
-    /// Set if a whole key is selected under key ordering. Its lanes have the jobs, so no search is needed, and older brokers can take part.
-    lane_key: Option<Vec<u8>>,
 }
 
 impl SelectedJobs {
@@ -70,8 +63,8 @@ impl SelectedJobs {
     pub async fn skip_key(&self, _: RequestContext, args: rpc::SkipKeyArgs) -> Result<TSkippedKey, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let plan = self.plan(&queue, &args.subscriber, of_key(&args.key), skip_or_count(args.dry_run)).await?;
-        if plan.lane_key.is_none() {
-            return Err(not_keyed(&plan.jobs.subscriber));
+        if !plan.is_whole_key {
+            return Err(not_keyed(&plan.subscriber));
         }
         let skipped = self.run(&queue, plan).await?;
         Ok(TSkippedKey::new(to_i64(skipped.count), to_i64(skipped.remaining)))
@@ -81,8 +74,8 @@ impl SelectedJobs {
     pub async fn resume_key(&self, _: RequestContext, args: rpc::ResumeKeyArgs) -> Result<TEndedWaits, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let plan = self.plan(&queue, &args.subscriber, of_key(&args.key), JobCommand::Resume).await?;
-        if plan.lane_key.is_none() {
-            let subscriber = plan.jobs.subscriber;
+        if !plan.is_whole_key {
+            let subscriber = plan.subscriber;
             return Err(wrong_state(format!("subscriber {subscriber} does not have --ordering key: resume it without --key")));
         }
         Ok(TEndedWaits::new(to_i64(self.run(&queue, plan).await?.count), true))
@@ -97,50 +90,44 @@ impl SelectedJobs {
         command: JobCommand,
     ) -> Result<Affected, Refusal> {
         let plan = self.plan(queue, subscriber.as_bytes(), selector, command).await?;
-        self.run(queue, Plan { lane_key: None, ..plan }).await
+        self.run(queue, CommandJobs { is_whole_key: false, ..plan }).await
     }
 
     pub async fn command_local(&self, _: RequestContext, jobs: CommandJobs) -> Result<Affected, Refusal> {
-        self.run_local(Plan { jobs, lane_key: None }).await
+        self.run_local(jobs).await
     }
 
-    pub async fn skip_key_local(&self, _: RequestContext, part: SkipOwnedKey) -> Result<(u64, u64), Refusal> {
-        let SkipOwnedKey { queue, subscriber, key, is_dry_run, partitions } = part;
-        let jobs = CommandJobs { queue, subscriber, selector: of_key(&key), command: skip_or_count(is_dry_run), partitions };
-        let skipped = self.run_local(Plan { jobs, lane_key: Some(key) }).await?;
-        Ok((skipped.count, skipped.remaining))
-    }
-
-    pub async fn resume_key_local(&self, _: RequestContext, part: ResumeOwnedKey) -> Result<u64, Refusal> {
-        let ResumeOwnedKey { queue, subscriber, key, partitions } = part;
-        let jobs = CommandJobs { queue, subscriber, selector: of_key(&key), command: JobCommand::Resume, partitions };
-        Ok(self.run_local(Plan { jobs, lane_key: Some(key) }).await?.count)
-    }
-
-    async fn plan(&self, queue: &Queue, subscriber: &[u8], selector: JobSelector, command: JobCommand) -> Result<Plan, Refusal> {
+    async fn plan(
+        &self,
+        queue: &Queue,
+        subscriber: &[u8],
+        selector: JobSelector,
+        command: JobCommand,
+    ) -> Result<CommandJobs, Refusal> {
         let subscriber = String::from_utf8_lossy(subscriber).into_owned();
         let record = self.records.require(queue, &subscriber).await?;
-        let lane_key = selector.only_key().filter(|_| record.options.ordering == Ordering::Key).map(<[u8]>::to_vec);
+        let is_whole_key = selector.only_key().is_some() && record.options.ordering == Ordering::Key;
         let partitions = queue.partitions_or_all(&record.partitions);
-        Ok(Plan { jobs: CommandJobs { queue: queue.name.to_string(), subscriber, selector, command, partitions }, lane_key })
+        Ok(CommandJobs { queue: queue.name.to_string(), subscriber, selector, command, partitions, is_whole_key })
     }
 
-    /// Nothing changes if a partition is known to be offline, or a broker is too old.
-    async fn run(&self, queue: &Queue, plan: Plan) -> Result<Affected, Refusal> {
+    /// Nothing changes if a partition is known to be offline.
+    async fn run(&self, queue: &Queue, plan: CommandJobs) -> Result<Affected, Refusal> {
         let router = &self.broker.router;
-        let command = plan.jobs.command;
-        let (key_feature, consequence) = match command {
-            JobCommand::Count | JobCommand::Skip => (Feature::SKIP_KEY, "nothing is skipped"),
-            JobCommand::Resume => (Feature::RESUME_KEY, "nothing is resumed"),
-            JobCommand::CountWaiting => (Feature::RETRY, "nothing is retried"),
-            JobCommand::Cancel | JobCommand::CancelAgain => (Feature::CANCEL, "no queued job is cancelled"),
+        let command = plan.command;
+        let consequence = match command {
+            JobCommand::Count | JobCommand::Skip => "nothing is skipped",
+            JobCommand::Resume => "nothing is resumed",
+            JobCommand::CountWaiting => "nothing is retried",
+            JobCommand::Cancel | JobCommand::CancelAgain => "no queued job is cancelled",
         };
-        router.placement().require_of_running(if plan.lane_key.is_some() { key_feature } else { Feature::JOB_SELECTORS })?;
+        if plan.is_whole_key {
+            // 0.1.6 ignores the field, and its count would be a lower bound.
+            router.placement().require_upgraded("skipping or resuming a key")?;
+        }
         let mut parts = Vec::new();
-        for (owner, partitions) in router.by_owner(queue, plan.jobs.partitions.clone(), consequence)? {
-            let mut part = plan.clone();
-            part.jobs.partitions = partitions;
-            parts.push(self.run_at(owner, part));
+        for (owner, partitions) in router.by_owner(queue, plan.partitions.clone(), consequence)? {
+            parts.push(self.run_at(owner, CommandJobs { partitions, ..plan.clone() }));
         }
         let affected = total(join_all(parts).await).map_err(|refusal| {
             let effect = match command {
@@ -150,46 +137,36 @@ impl SelectedJobs {
             };
             Refusal { message: format!("{}{effect}", refusal.message), ..refusal }
         })?;
-        log(&plan.jobs, affected.count);
+        log(&plan, affected.count);
         Ok(affected)
     }
 
-    async fn run_at(&self, owner: Option<String>, part: Plan) -> Result<Affected, Refusal> {
+    async fn run_at(&self, owner: Option<String>, part: CommandJobs) -> Result<Affected, Refusal> {
         let Some(address) = owner else { return self.run_local(part).await };
-        let peer = self.broker.router.peer(&address)?.within(PEER_TIMEOUT);
-        let Some(key) = part.lane_key else { return ask_owner(&peer, part.jobs).await };
-        let CommandJobs { queue, subscriber, command, partitions, .. } = part.jobs;
-        if command == JobCommand::Resume {
-            let count = ask_owner(&peer, ResumeOwnedKey { queue, subscriber, key, partitions }).await?;
-            return Ok(Affected { count, ..Affected::default() });
-        }
-        let is_dry_run = command == JobCommand::Count;
-        let (count, remaining) = ask_owner(&peer, SkipOwnedKey { queue, subscriber, key, is_dry_run, partitions }).await?;
-        Ok(Affected { count, remaining, is_lower_bound: false })
+        ask(&self.broker.router.peer(&address)?.within(PEER_TIMEOUT), part).await
     }
 
-    async fn run_local(&self, part: Plan) -> Result<Affected, Refusal> {
-        let jobs = &part.jobs;
+    async fn run_local(&self, jobs: CommandJobs) -> Result<Affected, Refusal> {
         let queue = self.broker.registry.find(jobs.queue.as_bytes()).await?;
-        let concurrency = match (jobs.command, &part.lane_key) {
-            (JobCommand::Count | JobCommand::CountWaiting, None) => CONCURRENT_PARTITIONS,
-            (JobCommand::Resume, Some(_)) => CONCURRENT_REQUESTS,
+        let concurrency = match (jobs.command, jobs.is_whole_key) {
+            (JobCommand::Count | JobCommand::CountWaiting, false) => CONCURRENT_PARTITIONS,
+            (JobCommand::Resume, true) => CONCURRENT_REQUESTS,
             // Each partition may take most of the client's timeout, and none may be left out.
             _ => usize::MAX,
         };
         let began = Instant::now();
-        let run = |partition| self.run_in(Place { queue: &queue, subscriber: &jobs.subscriber, partition }, &part, began);
+        let run = |partition| self.run_in(Place { queue: &queue, subscriber: &jobs.subscriber, partition }, &jobs, began);
         total(stream::iter(jobs.partitions.clone()).map(run).buffer_unordered(concurrency).collect().await)
     }
 
-    async fn run_in(&self, place: Place<'_>, part: &Plan, began: Instant) -> Result<Affected, Refusal> {
-        let CommandJobs { selector, command, .. } = &part.jobs;
+    async fn run_in(&self, place: Place<'_>, part: &CommandJobs, began: Instant) -> Result<Affected, Refusal> {
+        let CommandJobs { selector, command, .. } = part;
         if *command == JobCommand::Resume {
             return self.resume_in(place, part, began + LOAD_TIMEOUT).await;
         }
         let is_dry_run = *command == JobCommand::Count;
         let (_guard, worker) = place.enter()?;
-        if let Some(key) = &part.lane_key {
+        if let Some(key) = whole_key(part) {
             let skipped = Commands(&worker).skip_key(key, is_dry_run).await;
             let SkippedKey { messages, remaining } = skipped.map_err(|why| place.unskippable(why))?;
             if !is_dry_run && messages > 0 {
@@ -215,11 +192,11 @@ impl SelectedJobs {
         Ok(Affected { count, remaining: count, is_lower_bound: counted.is_none_or(|counted| !counted.is_exact) })
     }
 
-    async fn resume_in(&self, place: Place<'_>, part: &Plan, deadline: Instant) -> Result<Affected, Refusal> {
-        let selector = &part.jobs.selector;
+    async fn resume_in(&self, place: Place<'_>, part: &CommandJobs, deadline: Instant) -> Result<Affected, Refusal> {
+        let selector = &part.selector;
         loop {
             if let Ok((_guard, worker)) = place.enter() {
-                let waits = match &part.lane_key {
+                let waits = match whole_key(part) {
                     Some(key) => Commands(&worker).resume_key(key).await.map(|count| (count, true)),
                     None => Selected::new(&worker, selector.topic.as_deref(), selector.key.as_deref())
                         .resume()
@@ -243,6 +220,10 @@ impl SelectedJobs {
 
 const fn skip_or_count(is_dry_run: bool) -> JobCommand {
     if is_dry_run { JobCommand::Count } else { JobCommand::Skip }
+}
+
+fn whole_key(jobs: &CommandJobs) -> Option<&[u8]> {
+    jobs.selector.only_key().filter(|_| jobs.is_whole_key)
 }
 
 fn of_key(key: &[u8]) -> JobSelector {

@@ -17,7 +17,6 @@ use crate::api::subscribers::positions::{Positions, check_name, check_partitions
 use crate::api::subscribers::subscriber_records::{SubscriberRecords, already_exists};
 use crate::api::subscribers::{earlier_jobs, filters};
 use crate::catalog::Queue;
-use crate::cluster::Feature;
 use crate::memory::limit;
 use crate::peer::SETTLE_TIMEOUT;
 use crate::peer::calls::{Narrowing, ReadEvidence};
@@ -77,10 +76,6 @@ impl SubscriptionAdmin {
         let headers = take_headers(&mut options)?;
         record.options.apply(&options).map_err(Refusal::invalid)?;
         self.records.check_options(context, &queue, &SubscriptionConfig::for_new_subscription(), &record.options).await?;
-        let mut features = Feature::of_options(&SubscriptionConfig::for_new_subscription(), &record.options);
-        features.extend(spec.addresses.iter().flatten().filter_map(|address| Feature::of_address(address)));
-        features.extend(headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
-        self.broker.router.placement().require(&features).await?;
         let _lock = self.records.lock(&queue, &name).await?;
         let is_fixed = spec.addresses.as_ref().is_some_and(|addresses| !addresses.is_empty());
         if self.records.stored(&queue, &name).await?.is_some() || (is_fixed && self.records.is_registered(&queue, &name).await?) {
@@ -184,10 +179,6 @@ impl SubscriptionAdmin {
         next.options.filter = filter;
         next.options.apply(&options).map_err(unchanged)?;
         self.records.check_options(context, &queue, &old.options, &next.options).await?;
-        let mut features = Feature::of_options(&old.options, &next.options);
-        features.extend((!only_options).then_some(Feature::ENDPOINT_CHANGES));
-        features.extend(headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
-        self.broker.router.placement().require(&features).await?;
         let added = addresses.as_ref().map_or(0, Vec::len).saturating_sub(next.addresses.len());
         let _memory = (added > 0).then(|| self.positions.admit(&queue, name, &[], added)).transpose()?;
         let sets_filter = topics.is_some() || next.options.filter != old.options.filter;

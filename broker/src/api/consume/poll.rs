@@ -258,13 +258,13 @@ impl Poller {
         let answer = |(owner, question): (Option<String>, AwaitMessages)| async move {
             let all: Vec<i16> = question.from.iter().map(|(partition, _)| *partition).collect();
             let answer = match owner.map(|address| self.broker.router.peer(&address)) {
-                None => self.await_local(context, question).await.map(Some),
+                None => self.await_local(context, question).await,
                 Some(Ok(peer)) if wait.is_zero() => ask(&peer, question).await,
                 Some(Ok(peer)) => ask(&peer.dedicated(PEER_TIMEOUT), question).await,
                 Some(Err(refusal)) => Err(refusal),
             };
             // Without an answer, the fetches find out.
-            answer.ok().flatten().unwrap_or(all)
+            answer.unwrap_or(all)
         };
         let (mut answers, mut ready) = (questions.into_iter().map(answer).collect::<FuturesUnordered<_>>(), Vec::new());
         while (wait.is_zero() || ready.is_empty())

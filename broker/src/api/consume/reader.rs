@@ -98,7 +98,7 @@ impl Reader {
         interrupt: &Hurry,
     ) -> Result<Messages<Fetched>, Refusal> {
         let (count, wait) = limits(&args.what)?;
-        let conditions = filters::of_read(args.what.filter.clone(), self.broker.router.placement())?;
+        let conditions = filters::of_read(args.what.filter.clone())?;
         // Generated code in some languages sends an empty value for an unset field.
         args.what.position = args.what.position.filter(|text| !text.is_empty());
         args.what.subscriber = args.what.subscriber.filter(|name| !name.is_empty());
@@ -164,13 +164,7 @@ impl Reader {
         let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? else {
             return self.commit_local(&queue, &args.subscriber, partition, next, committed).await;
         };
-        let owner = owner.in_order();
-        if let Some(is_applied) = owner.call_if_supported::<rpc::CommitFetched>(&args).await? {
-            return Ok(is_applied);
-        }
-        let rpc::CommitFetchedArgs { queue_name, subscriber, next_id, .. } = args;
-        owner.call::<rpc::Commit>(&rpc::CommitArgs { queue_name, subscriber, partition, next_id }).await?;
-        Ok(true)
+        Ok(owner.in_order().call::<rpc::CommitFetched>(&args).await?)
     }
 
     async fn commit_local(

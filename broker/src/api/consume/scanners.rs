@@ -51,7 +51,7 @@ impl Scanners {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let tenant = context.tenant(&args.queue_name);
         limit::check_filter(args.scan.topics.as_deref())?;
-        let conditions = filters::of_read(args.scan.filter.clone(), self.broker.router.placement())?;
+        let conditions = filters::of_read(args.scan.filter.clone())?;
         let topics = args.scan.topics.iter().flatten().map(Vec::as_slice);
         let memory = self.retained.scanner(tenant, topics.chain(filters::parts(&conditions)))?;
         let scanner = if let Some(owner) = self.broker.router.owner(context.origin, &queue, args.partition, Access::Read).await? {

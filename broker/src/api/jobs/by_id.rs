@@ -16,13 +16,13 @@ use tokio::time::sleep;
 use super::{feature_of, missing_subscriber, subscriber_name};
 use crate::api::RequestContext;
 use crate::api::admin::job_status::JobStatuses;
-use crate::api::admin::place::{PEER_TIMEOUT, Place, ask_owner, wrong_state};
+use crate::api::admin::place::{PEER_TIMEOUT, Place, wrong_state};
 use crate::api::context::Context;
 use crate::catalog::Queue;
 use crate::explain::{JobOutcome, JobState, LetterState};
 use crate::partition::{Found, look_up};
 use crate::peer::job_calls::{ChangeLetters, ChangeOwnedJob, ChangedJob, Denials, LetterChange, Verb};
-use crate::peer::{Access, Origin, not_owner};
+use crate::peer::{Access, Origin, ask, not_owner};
 use crate::refusal::Refusal;
 use crate::subscription::{Cancelled, Commands, TASK_SUBSCRIBER, Uncancelled};
 
@@ -83,7 +83,6 @@ impl JobChanges {
             due: denial(access.check_subscriber(context, Action::Consume, &queue, &subscriber)),
             retried: denial(access.check_subscriber(context, Action::Admin, &queue, &subscriber)),
         };
-        self.broker.router.placement().require(&[feature_of(verb)]).await?;
         let changed = self.change_local(context, ChangeOwnedJob { queue, subscriber, job_id, verb, denials }).await?;
         Ok(TJobChange::new(changed.is_applied, changed.status))
     }
@@ -93,7 +92,7 @@ impl JobChanges {
         let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
         let partition = job.partition();
         if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-            return ask_owner(&owner.within(PEER_TIMEOUT), question).await;
+            return ask(&owner.within(PEER_TIMEOUT), question).await;
         }
         let ChangeOwnedJob { subscriber, verb, denials, .. } = &question;
         let place = Place { queue: &queue, subscriber, partition };

@@ -116,7 +116,6 @@ impl SelectionChanges {
         let subscriber = subscriber_name(subscriber);
         let record = self.records.find(&queue, &subscriber).await?.ok_or_else(|| missing_subscriber(&queue, &subscriber))?;
         let router = &self.broker.router;
-        router.placement().require(&[feature_of(verb)]).await?;
         router.check_online(&queue, &queue.partitions_or_all(&record.partitions), "nothing is changed")?;
         Ok(Request { queue, subscriber, selector, verb, is_dry_run, cursor })
     }

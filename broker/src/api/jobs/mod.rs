@@ -13,8 +13,6 @@ pub use self::by_id::JobChanges;
 pub use self::by_selection::SelectionChanges;
 pub use self::list::JobList;
 use crate::catalog::Queue;
-use crate::cluster::Feature;
-use crate::peer::job_calls::Verb;
 use crate::refusal::Refusal;
 use crate::subscription::TASK_SUBSCRIBER;
 
@@ -25,13 +23,6 @@ pub fn or_tasks(subscriber: &[u8]) -> &[u8] {
 
 fn subscriber_name(subscriber: &[u8]) -> String {
     String::from_utf8_lossy(or_tasks(subscriber)).into_owned()
-}
-
-const fn feature_of(verb: Verb) -> Feature {
-    match verb {
-        Verb::Cancel => Feature::CANCEL,
-        Verb::Retry => Feature::RETRY,
-    }
 }
 
 /// A command does not create the subscriber of the tasks, because that would lose the options of the first worker.

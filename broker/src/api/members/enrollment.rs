@@ -18,7 +18,6 @@ use crate::api::subscribers::positions::{Positions, check_name, check_partitions
 use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, Turn};
 use crate::api::subscribers::widening;
 use crate::catalog::Queue;
-use crate::cluster::Feature;
 use crate::memory::Retained;
 use crate::memory::limit;
 use crate::peer::Router;
@@ -81,7 +80,7 @@ impl Wanted {
         })
     }
 
-    /// The topics for the registration's znodes. With a filter there are none, since an older broker would skip all others.
+    /// The topics for the registration's znodes. A subscriber with a filter has its topics in its record instead.
     pub fn member_topics(&self) -> Vec<Vec<u8>> {
         if self.record.options.filter.is_empty() { self.record.topics.clone() } else { Vec::new() }
     }
@@ -221,19 +220,13 @@ impl Enrollment {
 
     async fn create(&self, context: RequestContext, queue: &Queue, wanted: &Wanted) -> Result<Enrolled, Refusal> {
         let mut record = SubscriberRecord::from_consumer(wanted.record.clone());
-        let mut defaults = SubscriptionConfig::for_new_subscription();
         if wanted.runs_tasks && queue.name.dead_letter_of().is_none() {
-            // An older broker ignores the option until it is upgraded, so as a default it does not keep a worker from starting.
-            for options in [&mut defaults, &mut record.options] {
-                options.set("give-up-after", "ttl").map_err(Refusal::failed)?;
-            }
+            record.options.set("give-up-after", "ttl").map_err(Refusal::failed)?;
         }
         record.options.apply(&wanted.options).map_err(Refusal::invalid)?;
         record.consumer_options = record.options.texts_of(wanted.options.keys().map(String::as_str));
-        self.records.check_options(context, queue, &defaults, &record.options).await?;
-        self.router.placement().require(&Feature::of_options(&defaults, &record.options)).await?;
+        self.records.check_options(context, queue, &SubscriptionConfig::for_new_subscription(), &record.options).await?;
         if wanted.runs_tasks && record.options.ordering == Ordering::Key && !record.consumer_options.contains_key("keyless") {
-            // This default is not required of the cluster either.
             record.options.set("keyless", "parallel").map_err(Refusal::failed)?;
         }
         let _memory =
@@ -258,7 +251,7 @@ impl Enrollment {
         }
         let (consumer_options, invalid) = match options::normalize(&wanted.options, &stored.options) {
             Ok(options) => (options, None),
-            // Brokers before 0.1.3 ignore the options, and upgrading one must not stop the processes that it has accepted.
+            // A change of the stored options can make a running process's options invalid, which must not stop it when it reconnects.
             Err(error) if wanted.is_returning => {
                 (BTreeMap::new(), Some(format!("this consumer will be refused at its next start: {error}")))
             }

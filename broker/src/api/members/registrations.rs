@@ -16,7 +16,7 @@ use crate::api::leases::Leases;
 use crate::api::subscribers::subscriber_records::being_changed;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
-use crate::cluster::{Feature, Lease};
+use crate::cluster::Lease;
 use crate::memory::ConsumerMemory;
 use crate::peer::RegistrationArgs;
 use crate::peer::calls::{FindPassed, ForwardedRenew, ForwardedUnsubscribe, Narrowing, Skipped};
@@ -98,7 +98,6 @@ impl Registrations {
         let mut wanted = Wanted::parse(&queue, request)?;
         let name = wanted.name.clone();
         self.enrollment.records.check_endpoint(&address.address)?;
-        self.broker.router.placement().require(&Feature::of_registration(&address)).await?;
         let found = self.enrollment.find(&queue, &mut wanted).await?;
         // A second registration of the same address comes from a restarted process.
         for replaced in self.leases.remove_if(|r| r.belongs_to(&queue, &name) && r.address == address.address) {

@@ -16,7 +16,7 @@ use crate::peer::calls::{ReadSighting, Sighting};
 use crate::refusal::Refusal;
 use crate::subscription::Subscription;
 
-/// Counting a backlog may read from the store. A broker of version 0.1.3 does that for each answer.
+/// Counting a backlog may read from the store.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A broker that has timed out is left out for this long, so that hundreds of subscribers do not each wait for it.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ impl Censuses {
             self.silent.lock().insert(broker, Instant::now());
             return None;
         };
-        answer.ok().flatten()
+        answer.ok()
     }
 }
 

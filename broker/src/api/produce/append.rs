@@ -98,7 +98,7 @@ pub(super) fn admit(
         let message = format!("not stored in queue {}: too many earlier puts are still waiting for the store", queue.name);
         return Err(rejected(queue, Limit::StalledPuts.busy(None, message).not_stored()));
     }
-    Tags::of(&placer.broker.router, context, queue, batch, options).map_err(|refusal| rejected(queue, refusal.not_stored()))
+    Tags::of(context, queue, batch, options).map_err(|refusal| rejected(queue, refusal.not_stored()))
 }
 
 fn schedule(

@@ -14,7 +14,7 @@ use hqueue_protocol::wire::Protocol;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::forward::write_messages;
+use super::forward::{EncodedPut, write_messages};
 use super::place::DeferredPut;
 use crate::catalog::Queue;
 use crate::peer::{Peer, PeerError};
@@ -23,8 +23,7 @@ use crate::refusal::Refusal;
 /// A parcel takes parts until it has this size. A larger part travels alone, so a parcel stays below the limit of a request.
 const PARCEL_BYTES: usize = 4 << 20;
 
-/// `None`: nothing was stored, and the part has to be sent in a call of its own.
-pub(super) type Delivery = Result<Option<TPublishResult>, PeerError>;
+pub(super) type Delivery = Result<TPublishResult, PeerError>;
 
 pub(super) struct Bundler {
     queue: Arc<Queue>,
@@ -61,12 +60,12 @@ impl Bundler {
         Self { queue, parcels: Mutex::default() }
     }
 
-    /// Forwards a put with the next parcel. Must be called from within [`run`](Self::run).
+    /// Forwards a put with the next parcel, or alone if it is too large for one. Must be called from within [`run`](Self::run).
     pub(super) async fn send(&self, peer: &Peer, put: &DeferredPut) -> Delivery {
         if parcel_bytes(put) > PARCEL_BYTES {
-            return Ok(None);
+            return EncodedPut::new(&self.queue.wire_name(), put.requested, &put.batch, &put.options)?.send(peer).await;
         }
-        self.send_all(peer, &[put]).await.pop().unwrap_or(Ok(None))
+        self.send_all(peer, &[put]).await.pop().unwrap_or_else(|| Err(Refusal::failed("the put was not forwarded").into()))
     }
 
     /// Like [`send`](Self::send), for puts that have to travel in the same call. They fit a parcel, and all or none of them have names.
@@ -145,12 +144,10 @@ pub(super) fn parcel_bytes(put: &DeferredPut) -> usize {
 
 /// Both methods have the same result.
 async fn call(peer: &Peer, method: &'static str, args: Vec<u8>, requests: usize) -> Result<Vec<Delivery>, PeerError> {
-    let Some(body) = peer.call_encoded_if_supported(method, args.into()).await? else {
-        return Ok(vec![Ok(None); requests]);
-    };
+    let body = peer.call_encoded(method, args.into()).await?;
     let outcomes = PublishMany::decode_result(Protocol::Binary, &body).map_err(Refusal::failed)?.map_err(Refusal::from)?;
     let delivery = |TPublishOutcome { result, error, .. }| match result {
-        Some(result) => Ok(Some(result)),
+        Some(result) => Ok(result),
         None => Err(Refusal::from(error.unwrap_or_default()).into()),
     };
     Ok(outcomes.into_iter().map(delivery).collect())

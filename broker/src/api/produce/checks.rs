@@ -5,9 +5,7 @@ use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;
 use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
 
 use super::select::{Selection, Selector, common_key};
-use crate::cluster::Feature;
 use crate::memory::limit::check_headers;
-use crate::peer::Router;
 use crate::refusal::Refusal;
 
 /// Memory is reserved by the size of a request, so copying its key into each message may multiply that size only this much.
@@ -24,14 +22,13 @@ pub(super) struct CheckedPut {
 }
 
 /// Validates one request of a call that has passed [`check_call`].
-pub(super) fn check_put(router: &Router, part: PublishPart, selection: Selection) -> Result<CheckedPut, Refusal> {
+pub(super) fn check_put(part: PublishPart, selection: Selection) -> Result<CheckedPut, Refusal> {
     let PublishPart { partition, mut options, batch, .. } = part;
     let mut batch = batch?;
     if options.naming.is_some() && options.key.is_none() {
         options.key = common_key(&batch).map(<[u8]>::to_vec);
     }
     options.check(partition).map_err(Refusal::invalid)?;
-    check_supported(router, &options)?;
     if let Some(key) = &options.key {
         batch.set_key(key)?;
     }
@@ -48,17 +45,6 @@ pub(super) fn check_put(router: &Router, part: PublishPart, selection: Selection
     }
     check_headers(batch.most_headers())?;
     Ok(CheckedPut { selection, selector, batch, options })
-}
-
-/// A producer's sequence numbers are not checked here: it falls back to plain puts for each owner that lacks them.
-fn check_supported(router: &Router, options: &PublishOptions) -> Result<(), Refusal> {
-    let uses = [
-        (Feature::NAMED_PUTS, options.naming.is_some()),
-        (Feature::DELAYED_PUTS, options.is_delayed()),
-        (Feature::IDEMPOTENCY_KEYS, options.idempotency_key.is_some()),
-    ];
-    let mut features = uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature));
-    features.try_for_each(|feature| router.placement().require_of_running(feature))
 }
 
 /// Applies the limits of a whole call.

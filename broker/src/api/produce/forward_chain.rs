@@ -26,14 +26,14 @@ pub(super) async fn forward_chain(
             break;
         }
         let mut deliveries = bundler.send_all(&peer, &puts).await;
-        let stored = deliveries.iter().take_while(|delivery| matches!(delivery, Ok(Some(_)))).count();
+        let stored = deliveries.iter().take_while(|delivery| delivery.is_ok()).count();
         let is_returned = deliveries.get(stored).zip(puts.get(stored)).is_some_and(|(delivery, put)| may_resend(delivery, put));
         let has_failed = stored < puts.len() && !is_returned;
         // Each put that was sent keeps its own error, because it may be stored.
         let finished = if has_failed { chain.requests.len() } else { stored };
-        deliveries.resize(finished, Ok(None));
+        deliveries.resize_with(finished, || Err(earlier_failed().into()));
         for ((index, _), delivery) in chain.requests.drain(..finished).zip(deliveries) {
-            let outcome = match delivery.map_err(|error| error.refusal).and_then(|result| result.ok_or_else(earlier_failed)) {
+            let outcome = match delivery.map_err(|error| error.refusal) {
                 Ok(result) => Ok(PutReceipt::forwarded(queue, result).into()),
                 Err(refusal) => Err((rejected(queue, refusal).into(), Some(partition))),
             };
@@ -59,7 +59,7 @@ fn owner_of(placer: &Placer, queue: &Queue, chain: &Chain) -> Option<(i16, Peer)
     let is_next =
         || placer.order.is_clear(first.put.context.peer, queue.name.as_str().as_bytes(), Stage::Partition(first.put.requested));
     let shares_write = chain.is_all_delayed(queue) || (chain.is_all_idempotent(queue) && is_next());
-    if first.put.context.origin == Origin::Broker || !shares_write || !placer.owners_take_delayed_batches() {
+    if first.put.context.origin == Origin::Broker || !shares_write {
         return None;
     }
     let partition = placer.pick(Origin::Client, queue, Some(first.put.requested?), &[]).ok()?;
@@ -79,10 +79,6 @@ fn next_group(chain: &Chain) -> Vec<&DeferredPut> {
 
 /// Whether the put is certainly not stored, and only its route was at fault.
 fn may_resend(delivery: &Delivery, put: &DeferredPut) -> bool {
-    match delivery {
-        Ok(result) => result.is_none(),
-        Err(PeerError { refusal, unsent }) => {
-            *unsent || refusal.reason == Some(TErrorReason::NOT_OWNER) || put.is_outdated_by(refusal)
-        }
-    }
+    let Err(PeerError { refusal, unsent }) = delivery else { return false };
+    *unsent || refusal.reason == Some(TErrorReason::NOT_OWNER) || put.is_outdated_by(refusal)
 }

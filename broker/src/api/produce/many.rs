@@ -35,7 +35,7 @@ pub(super) fn start_call(
     for (index, ((part, selection), outcome)) in parts.into_iter().zip(selections).zip(&mut outcomes).enumerate() {
         let requested = selection.partition;
         let key = ChainKey::of(index, &part);
-        let put = check_put(&placer.broker.router, part, selection);
+        let put = check_put(part, selection);
         let plain = put.as_ref().ok().filter(|put| put.batch.count() > 0 && !put.options.is_delayed());
         let alone = plain.filter(|put| !put.options.ordered_by_key && shared.binary_search(&requested).is_err());
         if same_count.is_none() && alone.is_some_and(|put| put.options.partitions.is_some()) {

@@ -21,7 +21,7 @@ use super::select::Selector;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::Queue;
-use crate::cluster::{Feature, Stay};
+use crate::cluster::Stay;
 use crate::delayed::partitions_added;
 use crate::memory::PutBudget;
 use crate::peer::{Access, CLAIM_TIMEOUT, Origin, PeerError, Route, not_owner};
@@ -421,23 +421,14 @@ impl Placer {
         }
     }
 
-    /// Older brokers lack `publishNamedMany`, and need a write for each delayed put of a key.
-    pub(super) fn owners_take_delayed_batches(&self) -> bool {
-        self.broker.router.placement().require_of_running(Feature::DELAYED_BATCHES).is_ok()
-    }
-
     async fn forward(&self, queue: &Queue, put: &mut DeferredPut, address: &str) -> Result<TPublishResult, PeerError> {
         let peer = self.broker.router.peer_for_puts(queue, address)?;
         let encoded = match &put.transport {
             Transport::Alone(encoded) => encoded.clone(),
-            Transport::Together(_) if put.options.naming.is_some() && !self.owners_take_delayed_batches() => None,
             Transport::Together(bundler) => {
                 let bundler = Arc::clone(bundler);
                 put.turn(None).await;
-                if let Some(result) = bundler.send(&peer, put).await? {
-                    return Ok(result);
-                }
-                return EncodedPut::new(&queue.wire_name(), put.requested, &put.batch, &put.options)?.send(&peer).await;
+                return bundler.send(&peer, put).await;
             }
         };
         let encoded = encoded.map_or_else(|| EncodedPut::new(&queue.wire_name(), put.requested, &put.batch, &put.options), Ok)?;

@@ -17,7 +17,6 @@ use super::select::select;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::Queue;
-use crate::cluster::Feature;
 use crate::memory::limit::Limit;
 use crate::memory::{Budget, PutBudget, Reservation, Tenant, Use, cost};
 use crate::peer::{CLAIM_TIMEOUT, Origin};
@@ -59,16 +58,11 @@ impl Producer {
             let selection = select(router, &queue, context.origin, &part);
             // The owner is told a key's partition, because it may know another partition count.
             let transport = Transport::Alone(encoded.filter(|_| selection.partition == part.partition));
-            match check_call(std::slice::from_ref(&part)).and_then(|()| check_put(router, part, selection)) {
+            match check_call(std::slice::from_ref(&part)).and_then(|()| check_put(part, selection)) {
                 Ok(put) => placer.start(context, queue, DeferredPut::new(context, put, transport)).left_future(),
                 Err(refusal) => ready(Err(rejected(&queue, refusal))).right_future(),
             }
         })
-    }
-
-    /// Whether every broker accepts a retry whose trace context differs from that of the first attempt.
-    pub fn ignores_trace_context(&self) -> bool {
-        self.placer.broker.router.placement().require_of_running(Feature::TRACE_CONTEXT).is_ok()
     }
 
     /// Like [`publish`](Self::publish) for each part. Once a part fails, the later ones in its chain fail without being stored.

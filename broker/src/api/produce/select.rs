@@ -48,7 +48,7 @@ pub(super) fn select(router: &Router, queue: &Queue, origin: Origin, part: &Publ
         let places = queue.places_of_name(&naming.name, key.unwrap_or_default());
         return Selection { partition: Some(places.home), former: places.former, among: Some(places.among) };
     }
-    // Every broker must choose the same partition for the repeat of a put, and one before 0.1.4 chooses by an invented key too.
+    // The receipt of a repeatable put is stored in the partition of its key, even if that key is invented.
     let is_repeatable = options.idempotency_key.is_some() || options.producer_id.is_some();
     let selects = |key: &&[u8]| is_repeatable || !is_invented(key);
     // A put that another broker has forwarded without a partition must stay here.
@@ -67,8 +67,8 @@ fn select_idempotent(router: &Router, queue: &Queue, key: &[u8], idempotency_key
     let among = |count: i16| partition_of_key(key, count.unsigned_abs());
     let count = queue.partitions();
     let partition = among(count);
-    // Version 0.1.0 ignores the header, and stores such a put by its idempotency key.
-    let may_be_unrouted = !is_request_key && queue.may_have_keys_from_before(router.upgraded_at());
+    // A receipt that was stored before this start may be in the partition of the idempotency key, whatever the put's key header says.
+    let may_be_unrouted = !is_request_key && queue.may_have_keys_from_before(router.started);
     let unrouted = may_be_unrouted.then(|| partition_of_key(idempotency_key, count.unsigned_abs()));
     let former = queue.former_partitions().into_iter().map(among).chain(unrouted).filter(|other| *other != partition);
     Selection { partition: Some(partition), former: former.collect(), among: Some(count) }

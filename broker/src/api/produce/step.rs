@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use hqueue_protocol::generated::TErrorCode;
-use hqueue_protocol::stored::PutBatch;
+use hqueue_protocol::stored::{PublishOptions, PutBatch};
 
 use super::append::PutResult;
-use super::forward::needs_publish;
 use super::place::{DeferredPut, Placer};
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
@@ -34,8 +33,8 @@ impl Step {
     pub(super) fn add(steps: &mut Vec<Self>, put: DeferredPut, max_bytes: Option<u64>) -> Result<(), Refusal> {
         let bytes = put.batch.byte_len();
         let capacity = max_bytes.map_or(STEP_BYTES, |limit| STEP_BYTES.min(limit / LIMIT_FRACTION));
-        let has_room = |last: &&mut Self| !needs_publish(&last.put.options) && (last.bytes + bytes) as u64 <= capacity;
-        let Some(last) = steps.last_mut().filter(has_room).filter(|_| !needs_publish(&put.options)) else {
+        let has_room = |last: &&mut Self| is_plain(&last.put.options) && (last.bytes + bytes) as u64 <= capacity;
+        let Some(last) = steps.last_mut().filter(has_room).filter(|_| is_plain(&put.options)) else {
             steps.push(Self { put, rest: Vec::new(), requests: 1, bytes });
             return Ok(());
         };
@@ -103,4 +102,9 @@ fn join(batches: &[PutBatch]) -> Result<PutBatch, Refusal> {
         joined.append(batch, None)?;
     }
     Ok(joined)
+}
+
+/// Whether the put is neither deduplicated nor delayed.
+const fn is_plain(options: &PublishOptions) -> bool {
+    options.idempotency_key.is_none() && options.producer_id.is_none() && !options.is_delayed()
 }

@@ -1,7 +1,7 @@
 //! How a put is deduplicated.
 //!
-//! A retry is usually a new span, so tracing headers are not part of a put's content. Version 0.1.0 hashed all headers, and versions up to
-//! 0.1.4 all but `traceparent` and `tracestate`. A repeat matches any of the three hashes.
+//! A retry is usually a new span, so tracing headers are not part of a put's content. A stored receipt may have one of two other hashes:
+//! that of all headers, or of all but `traceparent` and `tracestate`. A repeat matches any of the three.
 
 use hqueue_protocol::stored::{PublishOptions, PutBatch, is_tracing_header};
 use hqueue_protocol::wire::WireError;
@@ -11,8 +11,6 @@ use hqueue_storage::expiry::GuardedTime;
 
 use crate::api::RequestContext;
 use crate::catalog::Queue;
-use crate::cluster::Feature;
-use crate::peer::Router;
 use crate::refusal::Refusal;
 
 #[derive(Default)]
@@ -24,7 +22,6 @@ pub(super) struct Tags {
 
 impl Tags {
     pub(super) fn of(
-        router: &Router,
         context: RequestContext,
         queue: &Queue,
         batch: &PutBatch,
@@ -35,8 +32,7 @@ impl Tags {
             let tag = Tag::producer(hash, options.sequence.unsigned_abs(), options.pipelined);
             return Ok(Self { tag: Some(tag), other_contents: None });
         }
-        let is_upgraded = || router.placement().require_of_running(Feature::TRACING_HEADERS).is_ok();
-        let (content, other_contents) = content_hashes(batch, options, is_upgraded).map_err(Refusal::failed)?;
+        let (content, other_contents) = content_hashes(batch, options).map_err(Refusal::failed)?;
         let mut tag = Tag::key(hash, content, queue.dedup_window_ms());
         tag.lookup_only = options.lookup_only;
         tag.client = context.principal().and_then(|_| context.tenant(b"").short_id());
@@ -51,12 +47,8 @@ impl Tags {
     }
 }
 
-/// Returns the hash to store, and the others. Until the cluster is upgraded, an older broker may take over and has to recognize a repeat.
-fn content_hashes(
-    batch: &PutBatch,
-    options: &PublishOptions,
-    is_upgraded: impl FnOnce() -> bool,
-) -> Result<(u64, Option<[u64; 2]>), WireError> {
+/// Returns the hash to store, and the others that a repeat matches.
+fn content_hashes(batch: &PutBatch, options: &PublishOptions) -> Result<(u64, Option<[u64; 2]>), WireError> {
     let mut is_traced = false;
     let current = options.content_hash_of(batch, |name| {
         let is_tracing = is_tracing_header(name);
@@ -66,9 +58,8 @@ fn content_hashes(
     if !is_traced {
         return Ok((current, None));
     }
-    let former = options.content_hash_of(batch, |name| !matches!(name, "traceparent" | "tracestate"))?;
-    let first = options.content_hash(batch)?;
-    Ok(if is_upgraded() { (current, Some([former, first])) } else { (former, Some([current, first])) })
+    let without_w3c = options.content_hash_of(batch, |name| !matches!(name, "traceparent" | "tracestate"))?;
+    Ok((current, Some([without_w3c, options.content_hash(batch)?])))
 }
 
 #[cfg(test)]
@@ -78,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_repeat_matches_the_hash_of_every_release_and_a_mixed_cluster_stores_that_of_0_1_4() {
+    fn a_repeat_matches_each_stored_form_of_the_hash() {
         let options = PublishOptions::default();
         let batch = |headers: Headers<'_>| {
             let mut batch = PutBatch::default();
@@ -86,8 +77,7 @@ mod tests {
             batch
         };
         let headers: Headers<'_> = &[("tenant", b"1"), ("Sentry-Trace", b"2"), ("traceparent", b"3")];
-        let [current, former, first] = [1, 2, 3].map(|count| options.content_hash(&batch(&headers[..count])).unwrap());
-        assert_eq!(content_hashes(&batch(headers), &options, || true).unwrap(), (current, Some([former, first])));
-        assert_eq!(content_hashes(&batch(headers), &options, || false).unwrap(), (former, Some([current, first])));
+        let [current, without_w3c, all] = [1, 2, 3].map(|count| options.content_hash(&batch(&headers[..count])).unwrap());
+        assert_eq!(content_hashes(&batch(headers), &options).unwrap(), (current, Some([without_w3c, all])));
     }
 }

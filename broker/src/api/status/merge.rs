@@ -6,7 +6,7 @@ use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TQueueSummary, 
 
 use super::counts::sum;
 use super::{keys, tasks, workers, workload};
-use crate::problem::{list, older, released};
+use crate::problem::{list, released};
 
 /// The worst first: what is shown when brokers see a subscription differently.
 const STATES: [&str; 9] = ["broken", "blocked", "failing", "retrying", "paused", "held", "waiting", "active", ""];
@@ -16,8 +16,7 @@ pub fn state_rank(state: Option<&str>) -> usize {
 }
 
 /// Adds what another broker says of a queue: each answers for its own partitions.
-pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, mut other: TQueueStatus) {
-    older::adapt_queue(&mut other);
+pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, other: TQueueStatus) {
     status.problems.get_or_insert_default().extend(other.problems.unwrap_or_default());
     status.omitted_problems = status.omitted_problems.max(other.omitted_problems);
     status.delayed_messages = status.delayed_messages.into_iter().chain(other.delayed_messages).reduce(i64::saturating_add);
@@ -79,7 +78,7 @@ fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscr
 /// Adds what a broker without a partition says. Its lag is that of the retries, if it owns the dead letters.
 fn add_outsider(mut status: TSubscriptionStatus, outsider: TSubscriptionStatus) -> TSubscriptionStatus {
     if outsider.lag_messages > Some(0) {
-        status.workload = Some(workload::merge(&status, &outsider));
+        status.workload = workload::merge(&status, &outsider);
         status.lag_messages = sum(status.lag_messages, outsider.lag_messages);
         status.lag_seconds = status.lag_seconds.max(outsider.lag_seconds);
     }
@@ -113,8 +112,7 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         delivered: sum(a.delivered, b.delivered),
         failed: sum(a.failed, b.failed),
         expired_messages: sum(a.expired_messages, b.expired_messages),
-        // A broker before 0.1.4 has only the count since its start.
-        total_expired: sum(a.total_expired.or(a.expired_messages), b.total_expired.or(b.expired_messages)),
+        total_expired: sum(a.total_expired, b.total_expired),
         total_skipped: sum(a.total_skipped, b.total_skipped),
         dead_lettered: sum(a.dead_lettered, b.dead_lettered),
         last_error,
@@ -136,7 +134,7 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         addresses: a.addresses.or(b.addresses),
         partitions: a.partitions.or(b.partitions),
         paused_topics: a.paused_topics.or(b.paused_topics),
-        workload: Some(workload),
+        workload,
         tasks: tasks::merge(a.tasks, b.tasks),
         workers: workers::merge(a.workers, b.workers),
     }

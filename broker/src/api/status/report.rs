@@ -21,11 +21,10 @@ use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{Queue, Unavailable};
-use crate::cluster::Feature;
 use crate::peer::calls::{Outline, Overview, PartialStatus, ReadOutlines, ReadTrends, Shown};
 use crate::peer::{Access, JsonArgs, Route, ask_all};
 use crate::problem::status::{finish_cluster, finish_queue, shorten_cluster};
-use crate::problem::{Kind, older, released};
+use crate::problem::{Kind, released};
 use crate::refusal::Refusal;
 use crate::subscription::Trend;
 use crate::wire::{to_i32, to_i64};
@@ -96,13 +95,8 @@ impl Status {
     }
 
     async fn subscriber_now(&self, context: RequestContext, args: rpc::SubscriberStatusArgs) -> Result<TQueueStatus, Refusal> {
-        let remote = async {
-            match self.broker.router.placement().require_of_running(Feature::SUBSCRIBER_STATUS) {
-                Ok(()) => self.ask_peers::<rpc::SubscriberStatus>(&args).await,
-                Err(_) => self.ask_peers::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: args.queue_name.clone() }).await,
-            }
-        };
-        let (local, reports) = tokio::join!(self.subscriber_local(context, args.clone()), remote);
+        let (local, reports) =
+            tokio::join!(self.subscriber_local(context, args.clone()), self.ask_peers::<rpc::SubscriberStatus>(&args));
         let mut status = self.merge(&args.queue_name, local?, reports);
         status.subscriptions.get_or_insert_default().retain(|found| found.name.as_ref() == Some(&args.subscriber));
         finish_queue(&mut status);
@@ -125,7 +119,7 @@ impl Status {
         matches: impl Fn(&str, &str) -> bool,
     ) -> Option<Choice> {
         let queue = self.broker.registry.get(name.as_bytes())?;
-        if limit >= queue.subscription_count() || !self.uses_digests(&queue) {
+        if limit >= queue.subscription_count() || !digests::is_large(&queue) {
             return None;
         }
         let question = ReadOutlines { queue: name.to_owned() };
@@ -162,10 +156,6 @@ impl Status {
 
     pub async fn partial_local(&self, _: RequestContext, JsonArgs(shown): JsonArgs<Shown>) -> Result<TQueueStatus, Refusal> {
         self.report(rpc::QueueStatusArgs { queue_name: shown.queue.into() }, Listed::Chosen(&shown.subscribers)).await
-    }
-
-    fn uses_digests(&self, queue: &Queue) -> bool {
-        digests::is_large(queue) && self.broker.router.placement().require_of_running(Feature::DIGESTS).is_ok()
     }
 
     fn merge(
@@ -288,44 +278,18 @@ impl Status {
     }
 
     pub async fn cluster(&self, context: RequestContext, args: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
-        let (local, mut reports) =
+        let (local, reports) =
             tokio::join!(self.cluster_local(context, args.clone()), self.ask_peers::<rpc::ClusterStatus>(&args));
-        self.find_worst_of_older(&mut reports).await;
         Ok(self.merge_cluster(local?, reports))
     }
 
     /// Like [`Self::cluster`], but large queues are summarized from digests.
     pub async fn overview(&self, context: RequestContext, args: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
-        if !self.broker.registry.queues().iter().any(|queue| self.uses_digests(queue)) {
+        if !self.broker.registry.queues().iter().any(|queue| digests::is_large(queue)) {
             return self.cluster(context, args).await;
         }
         let (local, reports) = tokio::join!(self.overview_local(context, args.clone()), self.ask_peers::<Overview>(&args));
         Ok(self.merge_cluster(local?, reports))
-    }
-
-    /// A broker before 0.1.4 lists its first unhealthy subscribers instead of the worst, so a full list is chosen again from all.
-    async fn find_worst_of_older(&self, reports: &mut [(String, Result<TClusterStatus, Refusal>)]) {
-        let mut full_lists = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for (broker, report) in reports {
-            let Ok(TClusterStatus { problems: None, queues: Some(queues), .. }) = report else { continue };
-            for queue in queues {
-                if let Some(unhealthy) = &mut queue.unhealthy
-                    && unhealthy.len() >= summary::MAX_UNHEALTHY
-                {
-                    full_lists.entry(queue.name.clone().unwrap_or_default()).or_default().insert(broker.clone(), unhealthy);
-                }
-            }
-        }
-        for (queue_name, mut lists) in full_lists {
-            for (broker, report) in self.ask_peers::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name }).await {
-                let (Some(unhealthy), Ok(mut report)) = (lists.remove(&broker), report) else { continue };
-                older::adapt_queue(&mut report);
-                unhealthy.clear();
-                for status in report.subscriptions.unwrap_or_default() {
-                    summary::note_unhealthy(unhealthy, status);
-                }
-            }
-        }
     }
 
     fn merge_cluster(
@@ -336,10 +300,7 @@ impl Status {
         let down =
             status.brokers.iter().flatten().filter_map(|broker| problems::broker::of_pinned(&self.broker, broker.name.as_ref()?));
         status.problems.get_or_insert_default().extend(down);
-        for (broker, mut report) in reports {
-            if let Ok(report) = &mut report {
-                older::adapt_cluster(report);
-            }
+        for (broker, report) in reports {
             let theirs: BTreeMap<_, _> = report.iter().flat_map(|r| r.queues.iter().flatten()).map(|q| (&q.name, q)).collect();
             let known = report.iter().flat_map(|r| r.brokers.iter().flatten());
             let live: Vec<&str> =
@@ -415,7 +376,7 @@ impl Status {
             None => self.broker.registry.find(&args.queue_name).await?,
         };
         let may_name =
-            |address: &str| self.broker.router.placement().cluster().is_some_and(|cluster| cluster.peers.trust.may_name(address));
+            |address: &str| self.broker.router.placement().cluster().is_some_and(|cluster| !cluster.peers.trust.doubts(address));
         let location = |p| match self.broker.router.route(&queue, p, Access::Write) {
             Route::Local => self.broker.identity.address.clone().into_bytes(),
             Route::Remote(address) if may_name(&address) => address.into_bytes(),

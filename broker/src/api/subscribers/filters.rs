@@ -6,20 +6,17 @@ use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::{TErrorCode, TFilter};
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 
-use crate::cluster::Feature;
-use crate::placement::Placement;
 use crate::refusal::Refusal;
 
 const MAX_PREFIXES: usize = 100;
 const MAX_HEADERS: usize = 16;
 const MAX_BYTES: usize = 4096;
 
-/// Validates the filter of a scan or a fetch, which any running broker may have to apply.
-pub fn of_read(filter: Option<TFilter>, placement: &Placement) -> Result<Filter, Refusal> {
+/// Validates the filter of a scan or a fetch.
+pub fn of_read(filter: Option<TFilter>) -> Result<Filter, Refusal> {
     let filter = Filter::from_wire(filter);
     if !filter.is_empty() {
         check(&filter)?;
-        placement.require_of_running(Feature::FILTERS)?;
     }
     Ok(filter)
 }

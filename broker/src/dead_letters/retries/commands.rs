@@ -46,12 +46,7 @@ impl DeadLetters {
         let letters = match self.locate(origin, &queue).await? {
             Location::Absent => return Ok(ChangedLetters::default()),
             Location::Local(letters) => letters,
-            Location::Remote(owner) => {
-                let answer = ask(&owner.within(PEER_TIMEOUT), question).await?;
-                return answer.ok_or_else(|| {
-                    Refusal::new(TErrorCode::WRONG_STATE, "the owner of the dead letters is too old: upgrade it")
-                });
-            }
+            Location::Remote(owner) => return ask(&owner.within(PEER_TIMEOUT), question).await,
         };
         let subscriber = question.subscriber.as_deref().unwrap_or_default();
         let command = Command { shared: self, queue: &queue, letters: &letters, subscriber };

@@ -95,10 +95,9 @@ impl<'a> Owners<'a> {
     }
 }
 
-/// A broker that is too old answers nothing.
 async fn send(peer: Option<Peer>, queue: &Queue, question: OfferRetries) -> Result<Vec<Attempted>, Refusal> {
     match peer {
-        Some(peer) => Ok(ask(&peer.within(PEER_TIMEOUT), question).await?.unwrap_or_default()),
+        Some(peer) => ask(&peer.within(PEER_TIMEOUT), question).await,
         None => offer_retries_local(queue, question).await,
     }
 }

@@ -61,7 +61,7 @@ async fn publish(
 
 /// Leaves room for the stored form of small messages, which is larger than their JSON.
 pub(super) fn json_trace<'a>(client: &Client, headers: &'a HeaderMap, body: &[u8]) -> TraceContext<'a> {
-    TraceContext::of(client, headers, body.len(), MAX_BATCH_BYTES.saturating_sub(2 * body.len()))
+    TraceContext::of(headers, body.len(), MAX_BATCH_BYTES.saturating_sub(2 * body.len()))
 }
 
 #[derive(Default)]

@@ -107,7 +107,7 @@ fn to_put(
             return Err(invalid_field(header, format_args!("there is no such header; use ?{parameter}= in the query")));
         }
     }
-    let trace = TraceContext::of(client, headers, value.len(), MAX_STORED_MESSAGE_BYTES.saturating_sub(value.len()));
+    let trace = TraceContext::of(headers, value.len(), MAX_STORED_MESSAGE_BYTES.saturating_sub(value.len()));
     let mut request = PublishRequest::new(value.len(), client.backend.max_message_bytes, trace);
     request.messages.add(&topic, value, message_headers(headers)?.iter().map(|(name, value)| (&**name, &**value)))?;
     (request.partition, request.delay) = (query.partition, query.delay);

@@ -21,12 +21,9 @@ pub(super) struct TraceContext<'a> {
 
 impl<'a> TraceContext<'a> {
     /// An invalid `traceparent` is ignored, as the standard requires. `room` is how much the stored messages may still grow.
-    pub(super) fn of(client: &Client, headers: &'a HeaderMap, body_bytes: usize, room: usize) -> Self {
+    pub(super) fn of(headers: &'a HeaderMap, body_bytes: usize, room: usize) -> Self {
         let header = |name| headers.get(name).map(axum::http::HeaderValue::as_bytes);
-        let parent = header("traceparent").filter(|parent| is_valid(parent));
-        let Some(parent) = parent.filter(|_| client.backend.api.producer().ignores_trace_context()) else {
-            return Self::default();
-        };
+        let Some(parent) = header("traceparent").filter(|parent| is_valid(parent)) else { return Self::default() };
         let state = header("tracestate").filter(|state| (1..=MAX_STATE_BYTES).contains(&state.len()));
         let size = parent.len() + state.map_or(0, <[u8]>::len) + 2 * HEADER_OVERHEAD;
         Self { parent, state, copies: (FREE_BYTES + body_bytes).min(MAX_COPIED_BYTES).min(room) / size }

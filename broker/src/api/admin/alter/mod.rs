@@ -23,7 +23,6 @@ use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{Queue, check_ownership_quota, wait_for_owners};
-use crate::cluster::Feature;
 use crate::memory::{Charge, Size};
 use crate::refusal::Refusal;
 use crate::time::Moment;
@@ -53,8 +52,7 @@ impl QueueAlter {
         }
         let old = self.broker.metadata.queue(name).await?.ok_or_else(|| Refusal::no_queue(name))?.record;
         let new = self.altered(&old, &args.changes)?;
-        self.broker.router.placement().require(&[Feature::ALTER]).await?;
-        compression::check_change(&self.broker, &old, &new).await?;
+        compression::check_change(&self.broker, &old, &new)?;
         check_ownership_quota(&self.broker.metadata, self.broker.router.placement(), name, old.partitions..new.partitions)?;
         let _memory = self.admit(&queue, new.partitions - old.partitions)?;
         let mut consequences = consequences::of_settings(&old, &new, self.broker.router.placement().cluster().is_some());

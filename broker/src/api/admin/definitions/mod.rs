@@ -30,7 +30,6 @@ use crate::api::subscribers::positions::check_name;
 use crate::api::{CONCURRENT_REQUESTS, Caller, RequestContext};
 use crate::catalog::Queue;
 use crate::catalog::letter_format::dead_letter_queue;
-use crate::cluster::Feature;
 use crate::memory::limit;
 use crate::refusal::Refusal;
 
@@ -229,9 +228,6 @@ impl Definitions<'_> {
         queue: &QueuePlan,
         declared: Vec<Declared>,
     ) -> Result<Vec<(Declared, Change)>, PlanError> {
-        if !declared.is_empty() {
-            self.subscriptions.broker.router.placement().require_of_running(Feature::NAMED_PUTS)?;
-        }
         let changed = self.schedules.plan(context, name, queue.create.is_none(), declared).await?;
         if !changed.is_empty() && queue.disable.is_none() && queue.record.state == QueueState::Disabled {
             return Err(Refusal::invalid(format!("queue {name} is disabled, so its schedules cannot be changed")).into());
@@ -275,7 +271,6 @@ impl Definitions<'_> {
             }
         }
         let plan = SubscriberPlan::new(stored, settings, partitions, endpoints)?;
-        broker.router.placement().require(&plan.features()).await?;
         if let Some(queue) = queue.filter(|_| plan.overrides_members())
             && records.is_registered(queue, name).await?
         {

@@ -59,7 +59,7 @@ impl QueuePlan {
             return Err(PlanError::invalid("configuration", "it cannot be changed once the queue exists"));
         }
         record = alter_queue(&record, &changes, 0).map_err(Refusal::invalid)?;
-        // Setting the same TTL again would reopen an HBase table, and older brokers cannot set a window.
+        // Setting the same TTL again would reopen an HBase table.
         changes.ttl_seconds.take_if(|ttl| *ttl == old.ttl_seconds);
         changes.dedup_window_ms.take_if(|window| *window == old.dedup_window_ms());
         let mut kept = omitted.kept(settings_of(&record), &defaults(&default));

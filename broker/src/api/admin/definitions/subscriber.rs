@@ -15,7 +15,6 @@ use crate::api::subscribers::filters;
 use crate::api::subscribers::notify_target::NotifyTarget;
 use crate::api::subscribers::positions::parse_position;
 use crate::catalog::Queue;
-use crate::cluster::Feature;
 use crate::memory::limit;
 use crate::peer::Router;
 use crate::peer::calls::Narrowing;
@@ -56,10 +55,6 @@ impl Subscriber {
         let mut settings = self.settings();
         if is_for_workers(name, &self.record.addresses) {
             settings.insert("from".to_owned(), json!("earliest"));
-        }
-        // Brokers before 0.1.6 refuse a definition that names this option.
-        if self.record.options.signature_prefix().is_none() {
-            settings.remove("signature-prefix");
         }
         settings
     }
@@ -228,14 +223,6 @@ impl SubscriberPlan {
             sentences.push("Messages that block a partition become dead letters, and later ones overtake them.".to_owned());
         }
         sentences
-    }
-
-    /// What every broker must support.
-    pub(super) fn features(&self) -> Vec<Feature> {
-        let mut features = Feature::of_options(&self.old.record.options, &self.new.record.options);
-        features.extend(self.addresses.iter().flatten().filter_map(|address| Feature::of_address(address)));
-        features.extend(self.headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
-        features
     }
 
     pub(super) fn notify_target(&self) -> Option<NotifyTarget<'_>> {

@@ -85,10 +85,11 @@ impl Browser {
     pub async fn browse(&self, _: RequestContext, query: BrowseQuery) -> Result<Browsed, Refusal> {
         let (queue, now) = (self.broker.registry.find(query.queue.as_bytes()).await?, Moment::now());
         let spans = spans(&queue, &query, now)?;
-        let Filter { topic_prefixes, headers, .. } = filters::of_read(query.filter.to_wire(), self.broker.router.placement())?;
+        let Filter { topic_prefixes, headers, .. } = filters::of_read(query.filter.to_wire())?;
         let BrowseQuery { queue: name, topics, key, contains, limit, newest_first, .. } = query;
         let search = Search { queue: name, spans, topics, topic_prefixes, headers, key, contains, limit, newest_first };
-        let filter = search.filter(&queue)?;
+        // An invalid search is refused before any owner is asked.
+        search.filter(&queue)?;
         let _permit = self.pages.acquire().await;
         let (mut page, mut ends, mut errors) = (Page::new(limit, newest_first), Positions::new(), Vec::new());
         let mut damage = Vec::new();
@@ -119,15 +120,10 @@ impl Browser {
         let damaged: BTreeSet<i16> = damage.into_iter().filter(|key| page.covers(*key)).map(|key| key.partition).collect();
         let damaged =
             damaged.iter().map(|partition| format!("partition {partition} has damaged messages, which this page omits"));
-        let (more, mut messages) = (page.boundary().is_some(), Vec::new());
-        for (key, raw) in page.into_messages() {
-            let message =
-                TMessage::read_from_in_protocol(&mut TBinaryInputProtocol::new(&*raw, true)).map_err(Refusal::failed)?;
-            let [topic, value] = [&message.topic, &message.value].map(|bytes| bytes.as_deref().unwrap_or_default());
-            // An older broker ignores `contains`.
-            if filter.selects(&StoredMessage { id: key.id, partition: key.partition, topic, value, raw: &raw }) {
-                messages.push(message);
-            }
+        let more = page.boundary().is_some();
+        let mut messages = Vec::new();
+        for (_, raw) in page.into_messages() {
+            messages.push(TMessage::read_from_in_protocol(&mut TBinaryInputProtocol::new(&*raw, true)).map_err(Refusal::failed)?);
         }
         Ok(Browsed {
             more,

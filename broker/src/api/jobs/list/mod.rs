@@ -31,16 +31,14 @@ use crate::api::admin::delayed::DelayedAdmin;
 use crate::api::admin::delayed_jobs::DelayedJobs;
 use crate::api::admin::job_status::JobStatuses;
 use crate::api::admin::jobs::{MAX_LIMIT, cut};
-use crate::api::admin::place::ask_owner;
 use crate::api::consume::browse::Browser;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
-use crate::cluster::Feature;
 use crate::dead_letters::Location;
 use crate::explain::{JobOutcome, JobState};
 use crate::peer::job_calls::{Candidate, Candidates, FindCandidates, ListedState, Rank};
-use crate::peer::{Access, Origin, Peer, Route};
+use crate::peer::{Access, Origin, Peer, Route, ask};
 use crate::refusal::Refusal;
 use crate::subscription::TASK_SUBSCRIBER;
 use crate::time::Moment;
@@ -122,7 +120,6 @@ impl JobList {
             None if subscriber == TASK_SUBSCRIBER => queue.partitions_or_all(&[]),
             None => return Err(Refusal::no_subscriber(queue.name.as_str(), subscriber)),
         };
-        self.broker.router.placement().require_of_running(Feature::JOB_LIST)?;
         let mut page = Page {
             context,
             queue: &queue,
@@ -228,7 +225,7 @@ impl JobList {
         question: FindCandidates,
     ) -> Result<Candidates, Refusal> {
         match peer {
-            Some(peer) => ask_owner(&peer, question).await,
+            Some(peer) => ask(&peer, question).await,
             None => self.find_local(context, question).await,
         }
     }

@@ -22,7 +22,7 @@ use super::enrollment::{ATTEMPTS, Enrollment, Wanted, is_returning};
 use crate::api::access::{Caller, RequestContext};
 use crate::api::subscribers::subscriber_records::being_changed;
 use crate::catalog::QueueRegistry;
-use crate::cluster::{Feature, Lease};
+use crate::cluster::Lease;
 use crate::memory::{DeliveryBudget, Reservation};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
@@ -114,7 +114,6 @@ impl Attachments {
         let has_own_slots = link.worker().is_some_and(Worker::has_own_slots);
         endpoint.connections_is_default = request.connections_is_default == Some(true) && !has_own_slots;
         let mut wanted = Wanted::parse(&queue, request)?;
-        placement.require(&[Feature::ATTACH]).await?;
         let mut found = unless_gone(hurry, self.enrollment.find(&queue, &mut wanted)).await?;
         let mut share = Share::new(Arc::clone(&queue), wanted.record.partitions.clone());
         share.refresh(&self.context);

@@ -23,7 +23,7 @@ pub async fn local(context: &Context) -> Vec<((String, String), Trend)> {
     all
 }
 
-/// Asks the other brokers. One that does not answer, or is older than 0.1.5, is left out until the next time.
+/// Asks the other brokers. One that does not answer is left out until the next time.
 pub async fn refresh(context: &Context) {
     if context.router.placement().cluster().is_none() || with_trends(context).is_empty() {
         return;
