@@ -42,7 +42,7 @@ mod wire;
 pub use api::DeletionPreview;
 pub use catalog::letter_format::is_set_aside;
 pub use hqueue_hbase::store::HBaseOptions;
-pub use hqueue_metadata::{OptionError, SubscriptionConfig, SubscriptionOptions};
+pub use hqueue_metadata::{OptionError, SubscriptionConfig};
 pub use hqueue_security::Security;
 pub use hqueue_storage::store::Durability;
 pub use memory::MIN_MEMORY_LIMIT;
@@ -50,7 +50,7 @@ pub use memory::MIN_MEMORY_LIMIT;
 pub use migrate::{MigrationError, MigrationObserver, migrate};
 pub use options::{
     Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, OutboxOptions, PostgresOptions, PostgresUrl,
-    ProcessOptions, SMALLEST_TAIL_CACHE, Store, WebhookProxy, memory_limit,
+    SMALLEST_TAIL_CACHE, Store, WebhookProxy, memory_limit,
 };
 pub use startup::Broker;
 pub use startup::StartError;

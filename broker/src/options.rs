@@ -41,6 +41,8 @@ pub enum Store {
     Log,
     /// In HBase. The tail cache is that of the broker's options; a broker without others owns everything, whatever the options say.
     HBase(Box<HBaseOptions>),
+    /// In PostgreSQL, which also holds the metadata, so [`Options::coordination`] must have its default.
+    Postgres(Box<PostgresOptions>),
 }
 
 /// How a broker runs.
@@ -67,28 +69,6 @@ pub struct Options {
     /// Recent messages that are kept in memory for all subscribers, in bytes. 1 MiB or more, and at most half of a given memory
     /// limit. The default, 192 MiB, shrinks to an eighth of the memory limit.
     pub tail_cache_bytes: usize,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            coordination: Coordination::Embedded,
-            store: Store::Log,
-            advertise: None,
-            data: PathBuf::from("hqueue-data"),
-            listen: SocketAddr::from(([127, 0, 0, 1], 9190)),
-            http: Some(SocketAddr::from(([127, 0, 0, 1], 9191))),
-            durability: Durability::default(),
-            max_message_bytes: limits::DEFAULT_MAX_MESSAGE_BYTES,
-            tail_cache_bytes: DEFAULT_TAIL_CACHE,
-        }
-    }
-}
-
-/// Settings of the process that hosts a broker.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct ProcessOptions {
     /// Bytes for caches, requests, replies and deliveries together; less than 64 MiB is raised to that. Default: 75% of the cgroup limit
     /// or of physical memory, at most 2 GiB.
     pub memory_limit: Option<usize>,
@@ -107,16 +87,38 @@ pub struct ProcessOptions {
     pub allow_plaintext: bool,
     /// With HBase: keep partition state and delayed messages in the queues' namespace. It is fixed at a cluster's first start.
     pub hbase_own_tables: bool,
-    /// Join the cluster that keeps its messages and metadata in this database. [`Options::coordination`] and [`Options::store`] must
-    /// have their defaults.
-    pub postgres: Option<PostgresOptions>,
     /// The outboxes to relay.
     pub outboxes: Vec<OutboxOptions>,
 }
 
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            coordination: Coordination::Embedded,
+            store: Store::Log,
+            advertise: None,
+            data: PathBuf::from("hqueue-data"),
+            listen: SocketAddr::from(([127, 0, 0, 1], 9190)),
+            http: Some(SocketAddr::from(([127, 0, 0, 1], 9191))),
+            durability: Durability::default(),
+            max_message_bytes: limits::DEFAULT_MAX_MESSAGE_BYTES,
+            tail_cache_bytes: DEFAULT_TAIL_CACHE,
+            memory_limit: None,
+            dropped_log_lines: None,
+            push_allow: Vec::new(),
+            webhook_proxy: None,
+            hold_delivery: false,
+            http_api: HttpApi::Auto,
+            security: None,
+            allow_plaintext: false,
+            hbase_own_tables: false,
+            outboxes: Vec::new(),
+        }
+    }
+}
+
 /// The HTTP proxy through which a broker sends all webhooks. Neither its `Debug` output nor any error contains its credentials.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct WebhookProxy {
     /// `host:port`.
     pub(crate) address: String,
@@ -158,39 +160,22 @@ impl fmt::Debug for WebhookProxy {
 
 /// A cluster on PostgreSQL.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PostgresOptions {
     pub url: PostgresUrl,
     /// A disconnected broker stops serving within this time, and the others wait this long for a broker that died.
     pub session_timeout: Duration,
 }
 
-impl PostgresOptions {
-    #[must_use]
-    pub const fn new(url: PostgresUrl, session_timeout: Duration) -> Self {
-        Self { url, session_timeout }
-    }
-}
-
 /// An outbox in an application's PostgreSQL database.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct OutboxOptions {
     pub url: PostgresUrl,
     /// The principal whose grants limit the queues. A secured broker requires one.
     pub principal: Option<String>,
 }
 
-impl OutboxOptions {
-    #[must_use]
-    pub const fn new(url: PostgresUrl, principal: Option<String>) -> Self {
-        Self { url, principal }
-    }
-}
-
 /// Whether the HTTP port serves the API and the console, in addition to metrics and health checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum HttpApi {
     /// If the port is on a loopback address or the broker is secured.
     #[default]
@@ -201,8 +186,8 @@ pub enum HttpApi {
 
 /// The memory limit, in bytes, of a broker that is started with these options.
 #[must_use]
-pub fn memory_limit(options: &Options, process: &ProcessOptions) -> usize {
-    effective_limit(process.memory_limit, options.tail_cache_bytes)
+pub fn memory_limit(options: &Options) -> usize {
+    effective_limit(options.memory_limit, options.tail_cache_bytes)
 }
 
 /// The largest `max_message_bytes`.

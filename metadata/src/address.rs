@@ -8,7 +8,7 @@ use hqueue_protocol::text::bracket_hint;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{Record, from_json, text};
-use crate::{Connections, ProtocolChoice, SubscriptionConfig, SubscriptionOptions, TransportChoice};
+use crate::{Connections, ProtocolChoice, SubscriptionConfig, TransportChoice};
 
 /// The most connections that an endpoint can ask for.
 pub const MAX_CONNECTIONS: u16 = 256;
@@ -52,7 +52,7 @@ pub fn check_endpoint(address: &str) -> Result<(), String> {
 
 /// The payload of an `address` node: JSON, or plain `[tls://]host:port`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AddressRecord {
+pub struct EndpointRecord {
     pub address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transport: Option<String>,
@@ -66,59 +66,6 @@ pub struct AddressRecord {
     /// The id that `unsubscribe` takes. A hand-written registration has none, and is identified by its session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registration: Option<i64>,
-}
-
-impl AddressRecord {
-    /// Validates the endpoint of a `subscribe` request, which is given the registration `id`.
-    pub fn from_registration(request: &TRegistration, id: i64) -> Result<Self, String> {
-        let connections = request.connections.as_deref().filter(|text| !text.is_empty()).map(str::parse::<Connections>);
-        Self {
-            address: request.address.clone().unwrap_or_default(),
-            transport: request.transport.clone(),
-            protocol: request.protocol.clone(),
-            connections: connections.transpose().map_err(|error| error.to_string())?,
-            tls: false,
-            registration: Some(id),
-        }
-        .validated()
-    }
-
-    /// The transport and protocol that the endpoint asks for. Never fails for a decoded record.
-    pub fn dialect(&self) -> Result<(TransportChoice, ProtocolChoice), String> {
-        let mut options = SubscriptionOptions::default();
-        for (name, value) in [("transport", &self.transport), ("protocol", &self.protocol)] {
-            value.iter().try_for_each(|value| options.set(name, value)).map_err(|error| error.to_string())?;
-        }
-        Ok((options.transport, options.protocol))
-    }
-
-    fn validated(mut self) -> Result<Self, String> {
-        self.address = self.address.trim().to_owned();
-        check_endpoint(&self.address)?;
-        self.dialect()?;
-        if self.tls {
-            self.address = format!("tls://{}", split_tls(&self.address).1);
-        }
-        Ok(self)
-    }
-}
-
-impl Record for AddressRecord {
-    fn from_payload(payload: &[u8]) -> Result<Self, String> {
-        let record = text(payload).and_then(|text| match text.starts_with('{') {
-            true => from_json(payload),
-            false => Ok(Self { address: text.trim_matches(['"', '\'']).to_owned(), ..Self::default() }),
-        });
-        record.map_err(|reason| format!("the address cannot be read: {reason}"))?.validated()
-    }
-}
-
-/// The payload of an `address` node, including the fields that [`AddressRecord`] predates.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct EndpointRecord {
-    #[serde(flatten)]
-    pub address: AddressRecord,
     /// The endpoint serves `openStream`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stream: bool,
@@ -131,37 +78,63 @@ pub struct EndpointRecord {
 }
 
 impl EndpointRecord {
-    #[must_use]
-    pub const fn listening(address: AddressRecord, stream: bool) -> Self {
-        Self { address, stream, attached: None, connections_is_default: false }
+    /// Validates the endpoint of a `subscribe` request, which is given the registration `id`. `attached` is the consumer's id, for `attach`.
+    pub fn from_registration(request: &TRegistration, id: i64, attached: Option<&str>) -> Result<Self, String> {
+        let connections = request.connections.as_deref().filter(|text| !text.is_empty()).map(str::parse::<Connections>);
+        Self {
+            address: request.address.clone().unwrap_or_default(),
+            transport: request.transport.clone(),
+            protocol: request.protocol.clone(),
+            connections: connections.transpose().map_err(|error| error.to_string())?,
+            tls: false,
+            registration: Some(id),
+            stream: attached.is_none() && request.accepts_stream == Some(true),
+            attached: attached.map(str::to_owned),
+            connections_is_default: request.connections_is_default == Some(true),
+        }
+        .validated()
+    }
+
+    /// The transport and protocol that the endpoint asks for. Never fails for a decoded record.
+    pub fn dialect(&self) -> Result<(TransportChoice, ProtocolChoice), String> {
+        let mut options = SubscriptionConfig::default();
+        for (name, value) in [("transport", &self.transport), ("protocol", &self.protocol)] {
+            value.iter().try_for_each(|value| options.set(name, value)).map_err(|error| error.to_string())?;
+        }
+        Ok((options.transport, options.protocol))
     }
 
     /// The endpoint's connections in a subscription with these options. `None` leaves them to the subscription.
     #[must_use]
     pub fn connections(&self, options: &SubscriptionConfig) -> Option<Connections> {
         let of_operator = options.connections.filter(|set| self.connections_is_default && *set != Connections::Auto);
-        of_operator.or(self.address.connections)
+        of_operator.or(self.connections)
     }
 
-    /// Validates the consumer's id.
-    pub fn attached(address: AddressRecord, consumer: &str) -> Result<Self, String> {
-        if !(1..=128).contains(&consumer.len()) || !consumer.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b)) {
+    fn validated(mut self) -> Result<Self, String> {
+        self.address = self.address.trim().to_owned();
+        check_endpoint(&self.address)?;
+        self.dialect()?;
+        if self.attached.as_deref().is_some_and(|consumer| !is_consumer_id(consumer)) {
             return Err("invalid consumer id: expected 1 to 128 of the characters A-Z a-z 0-9 _ . -".to_owned());
         }
-        Ok(Self { address, stream: false, attached: Some(consumer.to_owned()), connections_is_default: false })
+        if self.tls {
+            self.address = format!("tls://{}", split_tls(&self.address).1);
+        }
+        Ok(self)
     }
+}
+
+fn is_consumer_id(text: &str) -> bool {
+    (1..=128).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b))
 }
 
 impl Record for EndpointRecord {
     fn from_payload(payload: &[u8]) -> Result<Self, String> {
-        let address = AddressRecord::from_payload(payload)?;
-        let Ok(Self { stream, attached, connections_is_default, .. }) = from_json(payload) else {
-            return Ok(Self::listening(address, false));
-        };
-        let endpoint = match attached {
-            Some(consumer) => Self::attached(address, &consumer)?,
-            None => Self::listening(address, stream),
-        };
-        Ok(Self { connections_is_default, ..endpoint })
+        let record = text(payload).and_then(|text| match text.starts_with('{') {
+            true => from_json(payload),
+            false => Ok(Self { address: text.trim_matches(['"', '\'']).to_owned(), ..Self::default() }),
+        });
+        record.map_err(|reason| format!("the address cannot be read: {reason}"))?.validated()
     }
 }

@@ -57,7 +57,6 @@ impl Record for MemberRecord {
 /// A broker's recent traffic in bytes per second, including a fixed amount per message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct LoadRecord {
     /// The busiest partitions, by queue.
     pub queues: BTreeMap<String, BTreeMap<i16, u64>>,

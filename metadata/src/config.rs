@@ -1,77 +1,160 @@
-//! The complete set of subscription options.
-//!
-//! [`SubscriptionOptions`] can be built with a struct literal, so it cannot gain fields. Newer options are added here.
+//! Subscription options as they are stored, and their defaults. `option_table.rs` has their names, limits and help.
 
 use std::collections::BTreeSet;
-use std::ops::{Deref, DerefMut, Not};
+use std::ops::Not;
 use std::time::Duration;
 
 use hqueue_protocol::filter::Filter;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::options::{Ordering, SubscriptionOptions};
+use crate::options::{OnPoison, Ordering, ProtocolChoice, TransportChoice};
 use crate::rate::Rate;
 
+/// The value of `calls` in a record that lacks it, or that has `unlimited-calls`.
+pub(crate) const DEFAULT_CALLS: u32 = 4;
 const DEFAULT_MAX_RUN_TIME: Duration = Duration::from_secs(3600);
 /// Outlasts a long pause of a worker's runtime, and the time in which a restarted broker's address becomes reachable.
 const DEFAULT_WORKER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Outlasts a deployment or a restart of the endpoint's machine, which nobody has to be told about.
 const DEFAULT_NOTIFY_AFTER: Duration = Duration::from_secs(15 * 60);
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
+/// How a subscription is served. `docs/options.md` lists the defaults and limits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
 pub struct SubscriptionConfig {
-    #[serde(flatten)]
-    pub base: SubscriptionOptions,
+    /// Backoff before the first retry; it doubles with each failure.
+    #[serde(with = "milliseconds")]
+    pub retry_min: Duration,
+    /// Maximum backoff between retries.
+    #[serde(with = "milliseconds")]
+    pub retry_max: Duration,
+    /// Timeout of one call.
+    #[serde(with = "milliseconds")]
+    pub call_timeout: Duration,
+    /// Thrift transport of the endpoint.
+    pub transport: TransportChoice,
+    /// Thrift protocol of the endpoint.
+    pub protocol: ProtocolChoice,
+    /// Maximum messages per call; slow handlers get fewer.
+    pub batch_messages: u32,
+    /// Maximum bytes per call, unless a single message is larger.
+    pub batch_bytes: u32,
+    /// Failed attempts after which a message is poison.
+    pub max_attempts: u32,
+    /// What to do with a poison message.
+    pub on_poison: OnPoison,
+    /// Stop dead-lettering after this many dead letters without a successful call.
+    pub max_dead_in_a_row: u32,
+    /// Maximum messages in flight, over all endpoints; 0 is unlimited.
+    pub window_messages: u32,
+    /// Maximum bytes in flight, over all endpoints.
+    pub window_bytes: u32,
+    /// How long a new message waits to be batched with others.
+    #[serde(with = "milliseconds")]
+    pub linger: Duration,
+    /// Maximum messages per second; 0 is unlimited.
+    pub rate_messages: u32,
+    /// Maximum bytes per second; 0 is unlimited.
+    pub rate_bytes: u32,
+    /// Which messages are delivered in order; key uses the hq-key header.
+    pub ordering: Ordering,
+    /// Calls in flight per partition, with --ordering none.
+    pub calls: u32,
+    /// How many messages delivery may run ahead of the checkpoint, with --ordering key or none.
+    /// The default is what a stored record without it means. A new subscription gets more.
+    pub max_span: u32,
     /// The conditions that go with the subscription's topics. The record stores them beside the options.
     #[serde(skip)]
     pub filter: Filter,
     /// Not an option, so that no change of the options ends a pause. The record stores it beside them.
     #[serde(skip)]
-    pub(crate) paused_topics: BTreeSet<Vec<u8>>,
+    pub paused_topics: BTreeSet<Vec<u8>>,
     /// Connections per endpoint. A record without it gets one connection, or `calls` for unordered delivery, or `auto` for key ordering.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<Connections>,
-    #[serde(rename = "webhook-format", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub webhook_format: Option<WebhookFormat>,
-    #[serde(rename = "signature-prefix", skip_serializing_if = "Option::is_none")]
-    pub(crate) signature_prefix: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) destinations: Option<Destinations>,
+    pub signature_prefix: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) notify: Option<String>,
+    pub destinations: Option<Destinations>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notify: Option<String>,
     #[serde(rename = "notify-after", skip_serializing_if = "Option::is_none")]
-    pub(crate) notify_after_ms: Option<u64>,
-    #[serde(rename = "notify-on", skip_serializing_if = "Option::is_none")]
-    pub(crate) notify_on: Option<NotifyOn>,
+    pub notify_after_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notify_on: Option<NotifyOn>,
     #[serde(rename = "max-run-time", skip_serializing_if = "Option::is_none")]
-    pub(crate) max_run_time_ms: Option<u64>,
+    pub max_run_time_ms: Option<u64>,
     #[serde(rename = "worker-timeout", skip_serializing_if = "Option::is_none")]
-    pub(crate) worker_timeout_ms: Option<u64>,
-    #[serde(rename = "give-up-after", skip_serializing_if = "Option::is_none")]
-    pub(crate) give_up_after: Option<GiveUpAfter>,
-    #[serde(rename = "rate-per-key", skip_serializing_if = "Option::is_none")]
-    pub(crate) rate_per_key: Option<Rate>,
-    /// An older broker keeps this and `keyless` when it changes the ordering, so both are void unless that is `key`.
-    #[serde(rename = "concurrency-per-key", skip_serializing_if = "Option::is_none")]
-    pub(crate) concurrency_per_key: Option<Concurrency>,
+    pub worker_timeout_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) keyless: Option<Keyless>,
+    pub give_up_after: Option<GiveUpAfter>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) history: Option<History>,
-    /// A rate per minute or hour. `rate_messages` has it rounded up for older brokers, and it is void once they change that.
+    pub rate_per_key: Option<Rate>,
+    /// This and `keyless` have no effect unless the ordering is `key`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub concurrency_per_key: Option<Concurrency>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyless: Option<Keyless>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<History>,
+    /// A rate per minute or hour. It counts only while `rate_messages` has the same rate, rounded up to messages per second.
     #[serde(rename = "exact-rate-messages", skip_serializing_if = "Option::is_none")]
-    pub(crate) exact_rate: Option<Rate>,
-    /// Older brokers need a number in `calls`. They ignore this flag, so it is void once that number is not the default.
-    #[serde(rename = "unlimited-calls", default, skip_serializing_if = "Not::not")]
-    pub(crate) has_unlimited_calls: bool,
+    pub exact_rate: Option<Rate>,
+    /// It counts only while `calls` has its default.
+    #[serde(rename = "unlimited-calls", skip_serializing_if = "Not::not")]
+    pub has_unlimited_calls: bool,
+}
+
+impl Default for SubscriptionConfig {
+    fn default() -> Self {
+        Self {
+            retry_min: Duration::from_secs(1),
+            retry_max: Duration::from_secs(60),
+            call_timeout: Duration::from_secs(30),
+            transport: TransportChoice::Auto,
+            protocol: ProtocolChoice::Auto,
+            batch_messages: 1000,
+            batch_bytes: 1024 * 1024,
+            max_attempts: 16,
+            on_poison: OnPoison::DeadLetter,
+            max_dead_in_a_row: 10,
+            window_messages: 0,
+            window_bytes: 32 * 1024 * 1024,
+            linger: Duration::ZERO,
+            rate_messages: 0,
+            rate_bytes: 0,
+            ordering: Ordering::Partition,
+            calls: DEFAULT_CALLS,
+            max_span: 2000,
+            filter: Filter::default(),
+            paused_topics: BTreeSet::new(),
+            connections: None,
+            webhook_format: None,
+            signature_prefix: None,
+            destinations: None,
+            notify: None,
+            notify_after_ms: None,
+            notify_on: None,
+            max_run_time_ms: None,
+            worker_timeout_ms: None,
+            give_up_after: None,
+            rate_per_key: None,
+            concurrency_per_key: None,
+            keyless: None,
+            history: None,
+            exact_rate: None,
+            has_unlimited_calls: false,
+        }
+    }
 }
 
 /// How long the store keeps what became of a subscriber's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum History {
+pub enum History {
     Ttl,
     None,
 }
@@ -79,7 +162,7 @@ pub(crate) enum History {
 /// Which unsuccessful calls count towards an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum NotifyOn {
+pub enum NotifyOn {
     Any,
     Errors,
 }
@@ -98,7 +181,6 @@ pub enum WebhookFormat {
 /// When an unfinished message becomes a dead letter because of its age. Stored as the text of the option.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "String")]
-#[non_exhaustive]
 pub enum GiveUpAfter {
     /// The message waits until it expires.
     #[default]
@@ -112,7 +194,7 @@ pub enum GiveUpAfter {
 /// The addresses that a subscription's endpoints may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Destinations {
+pub enum Destinations {
     Any,
     Public,
 }
@@ -120,7 +202,7 @@ pub(crate) enum Destinations {
 /// How many calls a key may have at once. Stored as `"unlimited"` or a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "Value")]
-pub(crate) struct Concurrency(pub(crate) u32);
+pub struct Concurrency(pub u32);
 
 impl Concurrency {
     pub(crate) const UNLIMITED: Self = Self(u32::MAX);
@@ -135,7 +217,7 @@ impl From<Concurrency> for Value {
 /// How key ordering treats messages without a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Keyless {
+pub enum Keyless {
     Ordered,
     Parallel,
 }
@@ -144,8 +226,7 @@ impl SubscriptionConfig {
     /// The defaults of a subscription that is being created. `default()` is what an empty stored record means.
     #[must_use]
     pub fn for_new_subscription() -> Self {
-        let base = SubscriptionOptions { max_span: 1_000_000, ..SubscriptionOptions::default() };
-        Self { base, connections: Some(Connections::Auto), has_unlimited_calls: true, ..Self::default() }
+        Self { max_span: 1_000_000, connections: Some(Connections::Auto), has_unlimited_calls: true, ..Self::default() }
     }
 
     /// Whether the broker may dial only globally routable addresses for it: the `destinations` option.
@@ -241,21 +322,7 @@ impl SubscriptionConfig {
     /// The most unordered calls in flight per partition, or `None` if the `calls` option is `unlimited`.
     #[must_use]
     pub fn call_limit(&self) -> Option<u32> {
-        Some(self.calls).filter(|calls| !self.has_unlimited_calls || *calls != SubscriptionOptions::default().calls)
-    }
-}
-
-impl Deref for SubscriptionConfig {
-    type Target = SubscriptionOptions;
-
-    fn deref(&self) -> &SubscriptionOptions {
-        &self.base
-    }
-}
-
-impl DerefMut for SubscriptionConfig {
-    fn deref_mut(&mut self) -> &mut SubscriptionOptions {
-        &mut self.base
+        Some(self.calls).filter(|calls| !self.has_unlimited_calls || *calls != DEFAULT_CALLS)
     }
 }
 
@@ -275,5 +342,20 @@ impl From<Connections> for Value {
             Connections::Auto => "auto".into(),
             Connections::Fixed(n) => n.into(),
         }
+    }
+}
+
+/// Durations are stored as whole milliseconds in the options node.
+mod milliseconds {
+    use std::time::Duration;
+
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_u64(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+        u64::deserialize(from).map(Duration::from_millis)
     }
 }

@@ -9,7 +9,6 @@ use crate::paths;
 pub const FORMAT_VERSION: u32 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum MetadataError {
     #[error(transparent)]
     Coordination(#[from] CoordinationError),

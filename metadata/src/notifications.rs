@@ -19,7 +19,6 @@ const MAX_UNSENT: usize = 16;
 /// A change of the outage and its event are stored in one write, so neither can be lost without the other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Notifications {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outage: Option<Outage>,
@@ -34,7 +33,6 @@ pub struct Notifications {
 
 /// The time since a message was tried, in which none was accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Outage {
     pub id: Uuid,
     /// In milliseconds since 1970. It is only shown, and nothing is decided by it.
@@ -48,7 +46,6 @@ pub struct Outage {
 
 /// An event for the queue that the `notify` option names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Notification {
     /// The idempotency key of its put.
     pub id: Uuid,

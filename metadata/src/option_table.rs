@@ -13,11 +13,10 @@ use crate::address::MAX_CONNECTIONS;
 use crate::config::{
     Concurrency, Connections, Destinations, GiveUpAfter, History, Keyless, NotifyOn, SubscriptionConfig, WebhookFormat,
 };
-use crate::options::{OnPoison, Ordering, ProtocolChoice as P, SubscriptionOptions, TransportChoice as T};
+use crate::options::{OnPoison, Ordering, ProtocolChoice as P, TransportChoice as T};
 use crate::rate::{self, Rate};
 
 /// A row of [`OPTIONS`]. Not part of the stable API.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct OptionSpec {
     pub name: &'static str,
@@ -101,7 +100,6 @@ macro_rules! table {
         /// The names of all options, as written on the command line.
         pub const OPTION_NAMES: &[&str] = &[$($name),*];
         /// Not part of the stable API.
-        #[doc(hidden)]
         pub static OPTIONS: &[OptionSpec] =
             &[$(OptionSpec { name: $name, value_name: stringify!($value_name), help: $help, values: $values }),*];
     };
@@ -341,7 +339,7 @@ const CALLS: Values = Values {
     keywords: &[],
     set: |config, text| {
         let is_unlimited = is_keyword(text, "unlimited");
-        let calls = if is_unlimited { SubscriptionOptions::default().calls } else { number(text)? };
+        let calls = if is_unlimited { crate::config::DEFAULT_CALLS } else { number(text)? };
         (1..=16).contains(&calls).then(|| (config.calls, config.has_unlimited_calls) = (calls, is_unlimited))
     },
     get: |config| Some(config.call_limit().map_or_else(|| "unlimited".to_owned(), digits)),
@@ -394,7 +392,6 @@ impl SubscriptionConfig {
     }
 
     /// Like [`texts`](Self::texts) for these options, with an empty text for one that is not set. Unknown names are left out.
-    #[doc(hidden)]
     #[must_use]
     pub fn texts_of<'a>(&self, names: impl Iterator<Item = &'a str>) -> BTreeMap<String, String> {
         let options = names.filter_map(|name| OPTIONS.iter().find(|option| is_keyword(name, option.name)));
@@ -452,46 +449,6 @@ impl SubscriptionConfig {
             return Err(OptionError::RetryOrder { min: self.retry_min, max: self.retry_max });
         }
         Ok(())
-    }
-}
-
-impl SubscriptionOptions {
-    /// Sets one option from its text. Names and keywords ignore letter case.
-    pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
-        let mut config = self.to_config();
-        // The other options that only `SubscriptionConfig` has are unset.
-        let newer = [
-            "max-run-time",
-            "worker-timeout",
-            "rate-per-key",
-            "notify",
-            "notify-after",
-            "give-up-after",
-            "concurrency-per-key",
-            "keyless",
-            "history",
-            "signature-prefix",
-        ];
-        let is_newer = newer.iter().any(|newer| is_keyword(name, newer));
-        if is_newer || !config.texts().keys().any(|known| is_keyword(name, known)) {
-            return Err(OptionError::Unknown(name.to_owned()));
-        }
-        config.set(name, value)?;
-        if config.has_unlimited_calls || config.exact_rate.is_some() {
-            let wanted = if config.has_unlimited_calls { "a number from 1 to 16" } else { "a number per second" };
-            return Err(OptionError::BadValue { name: name.to_owned(), value: value.to_owned(), wanted });
-        }
-        *self = config.base;
-        Ok(())
-    }
-
-    /// Validates every option's limits, and the rules between options.
-    pub fn check(&self) -> Result<(), OptionError> {
-        self.to_config().check()
-    }
-
-    fn to_config(&self) -> SubscriptionConfig {
-        SubscriptionConfig { base: self.clone(), ..SubscriptionConfig::default() }
     }
 }
 
@@ -557,7 +514,7 @@ impl From<GiveUpAfter> for String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Record, SubscriptionRecord};
+    use crate::{Record, SubscriberRecord};
 
     #[test]
     fn every_stored_field_has_a_row_that_reads_and_writes_it() {
@@ -575,7 +532,7 @@ mod tests {
             concurrency_per_key: Some(Concurrency(2)),
             keyless: Some(Keyless::Ordered),
             history: Some(History::Ttl),
-            base: SubscriptionOptions { ordering: Ordering::Key, ..SubscriptionOptions::default() },
+            ordering: Ordering::Key,
             has_unlimited_calls: false,
             ..SubscriptionConfig::for_new_subscription()
         };
@@ -592,11 +549,11 @@ mod tests {
 
     #[test]
     fn connections_are_stored_only_once_set() {
-        let mut record = SubscriptionRecord::from_payload(br#"{"options":{"calls":2}}"#).unwrap();
+        let mut record = SubscriberRecord::from_payload(br#"{"options":{"calls":2}}"#).unwrap();
         assert!(!String::from_utf8(record.to_payload()).unwrap().contains("connections"));
         for (text, expected) in [(" Auto", Connections::Auto), ("256", Connections::Fixed(256))] {
             record.options.set("connections", text).unwrap();
-            let stored = SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options;
+            let stored = SubscriberRecord::from_payload(&record.to_payload()).unwrap().options;
             assert_eq!((stored.connections, stored.calls), (Some(expected), 2));
         }
         assert!(["0", "257", "-1", "many", ""].iter().all(|text| record.options.set("connections", text).is_err()));
@@ -604,38 +561,37 @@ mod tests {
 
     #[test]
     fn the_age_to_give_up_at_is_stored_unless_it_is_never() {
-        let mut record = SubscriptionRecord::default();
+        let mut record = SubscriberRecord::default();
         let three_days = GiveUpAfter::Age(Duration::from_secs(3 * 86_400));
         for (text, expected) in [(" TTL", GiveUpAfter::Ttl), ("3d", three_days), ("never", GiveUpAfter::Never)] {
             record.options.set("give-up-after", text).unwrap();
-            assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options.give_up_after(), expected);
+            assert_eq!(SubscriberRecord::from_payload(&record.to_payload()).unwrap().options.give_up_after(), expected);
         }
         assert!(!String::from_utf8(record.to_payload()).unwrap().contains("give-up-after"));
-        let by_hand = SubscriptionRecord::from_payload(br#"{"options":{"give-up-after":259200000}}"#).unwrap();
+        let by_hand = SubscriberRecord::from_payload(br#"{"options":{"give-up-after":259200000}}"#).unwrap();
         assert_eq!(by_hand.options.give_up_after(), three_days);
         assert!(["0s", "5", "-1h", "3651d", "soon", ""].iter().all(|text| record.options.set("give-up-after", text).is_err()));
     }
 
     #[test]
     fn a_signature_prefix_starts_a_header_name_and_can_be_removed() {
-        let mut record = SubscriptionRecord::default();
+        let mut record = SubscriberRecord::default();
         for (text, expected) in [(" Svix- ", Some("svix-")), ("x-my_app2-", Some("x-my_app2-")), ("", None)] {
             record.options.set("signature-prefix", text).unwrap();
-            assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options.signature_prefix(), expected);
+            assert_eq!(SubscriberRecord::from_payload(&record.to_payload()).unwrap().options.signature_prefix(), expected);
         }
         assert!(!String::from_utf8(record.to_payload()).unwrap().contains("signature-prefix"));
         for text in ["svix", "HQ-", "a b-", "a:-", "a\r\nb-", "é-", &"-".repeat(65)] {
             assert!(record.options.set("signature-prefix", text).is_err(), "{text}");
         }
-        assert!(matches!(SubscriptionOptions::default().set("signature-prefix", "svix-"), Err(OptionError::Unknown(_))));
     }
 
     #[test]
     fn the_history_is_stored_unless_it_is_auto() {
-        let mut record = SubscriptionRecord::default();
+        let mut record = SubscriberRecord::default();
         for (text, expected) in [(" TTL", Some(true)), ("none", Some(false)), ("auto", None)] {
             record.options.set("history", text).unwrap();
-            assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options.keeps_history(), expected);
+            assert_eq!(SubscriberRecord::from_payload(&record.to_payload()).unwrap().options.keeps_history(), expected);
         }
         assert!(!String::from_utf8(record.to_payload()).unwrap().contains("history"));
         assert!(record.options.set("history", "7d").is_err());
@@ -643,9 +599,9 @@ mod tests {
 
     /// The limit per key and whether keyless messages are parallel, after the `stored` options have been changed and stored again.
     fn parallelism(stored: &str, named: &[(&str, &str)]) -> Result<(u32, bool), OptionError> {
-        let mut record = SubscriptionRecord::from_payload(format!(r#"{{"options":{stored}}}"#).as_bytes()).unwrap();
+        let mut record = SubscriberRecord::from_payload(format!(r#"{{"options":{stored}}}"#).as_bytes()).unwrap();
         record.options.apply(&named.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect())?;
-        let options = SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options;
+        let options = SubscriberRecord::from_payload(&record.to_payload()).unwrap().options;
         Ok((options.concurrency_per_key(), options.is_keyless_parallel()))
     }
 
@@ -668,7 +624,7 @@ mod tests {
     }
 
     #[test]
-    fn parallel_lanes_end_when_an_older_broker_changes_the_ordering() {
+    fn stored_parallel_lanes_count_only_with_key_ordering() {
         let stored = r#"{"ordering":"none","concurrency-per-key":3,"keyless":"parallel"}"#;
         assert_eq!(parallelism(stored, &[]), Ok((1, false)));
         assert_eq!(parallelism(stored, &[("ordering", "key")]), Ok((1, false)));
@@ -677,10 +633,10 @@ mod tests {
     #[test]
     fn only_a_stored_or_explicit_number_limits_the_calls() {
         let read =
-            |options: &str| SubscriptionRecord::from_payload(format!(r#"{{"options":{options}}}"#).as_bytes()).unwrap().options;
+            |options: &str| SubscriberRecord::from_payload(format!(r#"{{"options":{options}}}"#).as_bytes()).unwrap().options;
         let stored = serde_json::to_string(&SubscriptionConfig::for_new_subscription()).unwrap();
-        let changed_by_older_broker = stored.replace(r#""calls":4"#, r#""calls":2"#);
-        assert_eq!([&stored, "{}", &changed_by_older_broker].map(|text| read(text).call_limit()), [None, Some(4), Some(2)]);
+        let with_other_calls = stored.replace(r#""calls":4"#, r#""calls":2"#);
+        assert_eq!([&stored, "{}", &with_other_calls].map(|text| read(text).call_limit()), [None, Some(4), Some(2)]);
         let mut explicit = read(&stored);
         explicit.set("calls", "4").unwrap();
         assert_eq!(explicit.call_limit(), Some(4));

@@ -40,7 +40,6 @@ impl FormerTopics {
 
 /// Messages that the subscriber selects, but that were passed before its filter became wider or before it was added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PassedMessages {
     pub partitions: BTreeSet<i16>,
     /// The timestamp and the sequence number of [`position`](Self::position).

@@ -58,7 +58,7 @@ pub fn subscribers(queue: &str) -> String {
     format!("{QUEUES}/{queue}/subscribers")
 }
 
-/// The node of a [`SubscriptionRecord`](crate::SubscriptionRecord).
+/// The node of a [`SubscriberRecord`](crate::SubscriberRecord).
 pub fn subscriber(queue: &str, subscriber: &str) -> String {
     format!("{QUEUES}/{queue}/subscribers/{subscriber}")
 }

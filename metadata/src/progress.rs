@@ -15,7 +15,6 @@ use crate::{Checkpoint, Selection};
 
 /// The state of delivery after the checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Progress {
     /// Ranges of finished messages, in ascending order.
     pub finished: Vec<RangeInclusive<MessageId>>,
@@ -74,7 +73,6 @@ pub struct Progress {
 
 /// The epoch of the pushes to workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StoredEpoch {
     pub token: u64,
     /// Set once its owner has gone: the newest id that the log had when the next one started.
@@ -91,7 +89,6 @@ impl StoredEpoch {
 /// The messages that a subscriber has passed in a partition without finishing them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Discards {
     /// Deleted by the TTL or the size limit.
     pub expired: u64,
@@ -103,7 +100,6 @@ pub struct Discards {
 
 /// The messages whose age counts from a seek. Both times are in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Replayed {
     /// The timestamp of the position.
     pub from: i64,
@@ -120,7 +116,6 @@ impl Replayed {
 
 /// The unfinished messages of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KeyBacklog {
     pub messages: u64,
     /// How many messages lie between the checkpoint and the first of them.

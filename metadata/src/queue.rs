@@ -25,12 +25,11 @@ const MAX_DEDUP_WINDOW_MS: i64 = 86_400_000;
 /// Covers brokers that see a change late, or whose clocks differ.
 const CHANGE_MARGIN_MS: i64 = 30_000;
 const CONFIGURATION_PREFIX: &str = "hbase.";
-/// The configuration key of [`Compression`]. It lacks the prefix, so no user of any release can have set it.
+/// The configuration key of [`Compression`]. It lacks the prefix, so no user can have set it.
 const COMPRESSION_KEY: &str = "compression";
 /// The configuration key that marks a queue of jobs. It lacks the prefix for the same reason.
 const PURPOSE_KEY: &str = "purpose";
 const JOBS: &str = "jobs";
-const OUR_PREFIX: &str = "hbase.hqueue.";
 
 /// Whether a queue accepts puts and delivers messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -263,31 +262,6 @@ impl QueueRecord {
             dedup_window_ms: None,
             former_partitions: Vec::new(),
         }
-    }
-
-    /// Warnings about configuration keys that have no known effect on the store.
-    #[deprecated = "use `StoreAdmin::notices`"]
-    pub fn notices(&self, in_hbase: bool) -> Vec<String> {
-        let keys = self.configuration.keys();
-        if in_hbase {
-            let unknown = keys.filter(|key| !KNOWN_KEYS.contains(&key.as_str()));
-            unknown.map(|key| format!("{key} is stored as a table attribute; HBase may ignore it")).collect()
-        } else {
-            keys.map(|key| format!("{key} is kept, but has no effect on the embedded log")).collect()
-        }
-    }
-
-    /// Rejects a size limit and misspelled keys. The store validates the values.
-    #[deprecated = "use `StoreAdmin::check_size_limit` and `StoreAdmin::check_settings`"]
-    pub fn check_for_hbase(&self) -> Result<(), String> {
-        if let Some(max_bytes) = self.retention.max_bytes {
-            return Err(format!(
-                "a queue in HBase cannot have a size limit ({max_bytes} bytes requested); use table quotas in the HBase \
-                 shell: set_quota TYPE => SPACE, TABLE => 'QUEUE', LIMIT => '{max_bytes}', POLICY => NO_INSERTS"
-            ));
-        }
-        let is_unknown = |key: &&String| key.starts_with(OUR_PREFIX) && !KNOWN_KEYS.contains(&key.as_str());
-        self.configuration.keys().find(is_unknown).map_or(Ok(()), |key| Err(unknown_key(key)))
     }
 }
 

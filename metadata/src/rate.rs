@@ -14,7 +14,7 @@ const UNITS: [(&str, u32); 9] =
 /// It keeps the unit that it was given in, and is stored as text such as `30/m`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "String")]
-pub(crate) struct Rate {
+pub struct Rate {
     pub(crate) messages: u32,
     pub(crate) seconds: u32,
 }
@@ -62,7 +62,7 @@ impl TryFrom<Value> for Rate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Record, SubscriptionConfig, SubscriptionOptions, SubscriptionRecord};
+    use crate::{Record, SubscriberRecord, SubscriptionConfig};
 
     #[test]
     fn rates_are_read_as_people_type_them() {
@@ -74,14 +74,13 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_that_an_older_broker_sets_replaces_the_exact_one() {
-        let mut record = SubscriptionRecord::default();
+    fn an_exact_rate_counts_only_while_the_rounded_one_agrees() {
+        let mut record = SubscriberRecord::default();
         record.options.set("rate-messages", "30/m").unwrap();
-        let mut stored = SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options;
+        let mut stored = SubscriberRecord::from_payload(&record.to_payload()).unwrap().options;
         assert_eq!((stored.rate_messages, stored.message_interval()), (1, Some(Duration::from_secs(2))));
         stored.rate_messages = 5;
         assert_eq!(stored.texts()["rate-messages"], "5");
-        assert!(SubscriptionOptions::default().set("rate-messages", "30/m").is_err());
     }
 
     #[test]

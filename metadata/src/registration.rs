@@ -69,8 +69,7 @@ impl RegistrationWriter {
         endpoint: &EndpointRecord,
         topics: &TopicsRecord,
     ) -> Self {
-        let (queue, subscriber, id) =
-            (queue.to_owned(), subscriber.to_owned(), endpoint.address.registration.unwrap_or_default());
+        let (queue, subscriber, id) = (queue.to_owned(), subscriber.to_owned(), endpoint.registration.unwrap_or_default());
         let payloads = [topics.to_payload(), endpoint.to_payload()];
         Self { coordinator, primaries, queue, subscriber, id, payloads, sessions: Mutex::default(), placed: Mutex::default() }
     }

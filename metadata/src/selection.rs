@@ -13,7 +13,6 @@ pub type SelectedRun = (u64, u64, u64);
 
 /// Of the messages in `from..to`, only those in the runs are selected. The default knows of none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Selection {
     filter: String,
     from: u64,

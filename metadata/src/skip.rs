@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 /// The matching messages become dead letters instead of being sent. A part that is `None` matches every message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PendingSkip {
     /// The hash of their topic.
     pub topic: Option<u64>,

@@ -14,10 +14,7 @@ use crate::cluster::{BALANCER_OFF, FormatRecord};
 use crate::error::FORMAT_VERSION;
 use crate::record::{from_json, patch};
 use crate::registration::Primaries;
-use crate::{
-    AddressRecord, Assignment, Checkpoint, EndpointRecord, MetadataError, QueueRecord, Record, RegistrationWriter,
-    SubscriptionRecord,
-};
+use crate::{Assignment, Checkpoint, EndpointRecord, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriberRecord};
 use crate::{QueueState, TopicsRecord, Versioned, paths};
 
 /// An update gives up after this many conflicting writes.
@@ -196,7 +193,7 @@ impl MetadataStore {
         Ok(owners?.into_iter().flatten().collect())
     }
 
-    pub async fn subscription(&self, queue: &str, subscriber: &str) -> Result<Option<SubscriptionRecord>, MetadataError> {
+    pub async fn subscription(&self, queue: &str, subscriber: &str) -> Result<Option<SubscriberRecord>, MetadataError> {
         Ok(self.get(&paths::subscriber(queue, subscriber)).await?.map(|found| found.record))
     }
 
@@ -232,20 +229,9 @@ impl MetadataStore {
     }
 
     /// Prepares a registration without writing it. All registrations of a session must come from one store or its clones, and each
-    /// needs its own `address.registration`.
-    pub fn registration(
-        &self,
-        queue: &str,
-        subscriber: &str,
-        address: &AddressRecord,
-        topics: &TopicsRecord,
-    ) -> RegistrationWriter {
-        self.endpoint_registration(queue, subscriber, &EndpointRecord::listening(address.clone(), false), topics)
-    }
-
-    /// Like [`registration`](Self::registration), for any kind of endpoint.
+    /// needs its own `endpoint.registration`.
     #[must_use]
-    pub fn endpoint_registration(
+    pub fn registration(
         &self,
         queue: &str,
         subscriber: &str,

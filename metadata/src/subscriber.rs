@@ -1,35 +1,52 @@
-//! Who chose a subscriber's topics and partitions: the operator, or a process that registered.
+//! A subscriber's settings, and who chose its topics and partitions: the operator, or a process that registered.
 
 use std::collections::BTreeMap;
-use std::ops::{Deref, DerefMut, Not};
+use std::ops::Not;
 
+use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::filter::Filter;
 use hqueue_protocol::key::key_hash;
 use serde::{Deserialize, Serialize};
 
 use crate::notifications::Notifications;
 use crate::passed::{FormerTopics, PassedMessages};
-use crate::record::{Record, from_json};
-use crate::subscription::SubscriptionRecord;
-use crate::topics::TopicsRecord;
+use crate::{SubscriptionConfig, TopicsRecord, WebhookUrl, is_webhook};
 
-/// The whole payload of a subscriber's node, including the fields that [`SubscriptionRecord`] predates.
+/// The payload of a subscriber's node. `subscriber_json.rs` stores the fields that are skipped here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
+#[serde(default, remote = "Self")]
 pub struct SubscriberRecord {
-    #[serde(flatten)]
-    pub subscription: SubscriptionRecord,
-    /// Set if the operator has chosen topics. It is a hash of `topics`, so it becomes void if an older broker changes them.
+    /// Fixed endpoints: `[tls://]host:port`, or a webhook's redacted URL.
+    #[serde(skip)]
+    pub addresses: Vec<String>,
+    /// Names the [`SecretsRecord`](crate::SecretsRecord) of its webhooks.
     #[serde(skip_serializing_if = "Option::is_none")]
-    operator_topics: Option<String>,
+    pub secrets: Option<uuid::Uuid>,
     #[serde(skip_serializing_if = "Not::not")]
-    operator_partitions: bool,
+    pub paused: bool,
+    /// Set if a broker paused it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pause_reason: Option<String>,
+    /// Empty means all. For a subscriber that registers, these are the last known topics.
+    #[serde(skip)]
+    pub topics: Vec<Vec<u8>>,
+    /// Topics that keep being delivered while the members that asked for them are down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retained_topics: Option<TopicsRecord>,
+    /// Sorted. Empty means all.
+    pub partitions: Vec<i16>,
+    #[serde(deserialize_with = "crate::subscriber_json::options")]
+    pub options: SubscriptionConfig,
+    /// Set if the operator has chosen topics. It is a hash of `topics`, so it becomes void if they are edited by hand.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operator_topics: Option<String>,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub operator_partitions: bool,
     /// The operator's topics, while `topics` holds those of a process.
     #[serde(skip_serializing_if = "Option::is_none")]
-    overridden_topics: Option<TopicsRecord>,
+    pub overridden_topics: Option<TopicsRecord>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<Warning>,
+    pub warning: Option<Warning>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub former_topics: Option<FormerTopics>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,10 +55,10 @@ pub struct SubscriberRecord {
     /// of its name. Clocks differ, so it is compared for equality wherever that is enough.
     #[serde(skip_serializing_if = "is_zero")]
     pub created: i64,
-    /// Set while it has the conditions on headers with which it was added. It is their hash, so it becomes void if an older broker
-    /// changes them.
+    /// Set while it has the conditions on headers with which it was added. It is their hash, so it becomes void if they are edited
+    /// by hand.
     #[serde(skip_serializing_if = "Option::is_none")]
-    first_match: Option<String>,
+    pub first_match: Option<String>,
     /// The time of the latest `resume`, in milliseconds since 1970. Each one raises it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_resume: Option<i64>,
@@ -53,7 +70,7 @@ pub struct SubscriberRecord {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Warning {
+pub struct Warning {
     text: String,
     until: i64,
 }
@@ -63,15 +80,48 @@ const fn is_zero(number: &i64) -> bool {
 }
 
 impl SubscriberRecord {
-    /// A record whose topics and partitions the next registration replaces.
-    pub fn from_consumer(subscription: SubscriptionRecord) -> Self {
-        Self { subscription, ..Self::default() }
+    /// Validates the record for a queue with this many partitions. Decoding does not, so that a command can correct an option.
+    pub fn check(&self, partitions: i16) -> Result<(), String> {
+        self.options.check().map_err(|error| error.to_string())?;
+        for address in self.addresses.iter().filter(|address| is_webhook(address)) {
+            let url = WebhookUrl::parse(address)?;
+            if url.has_secrets() && url.to_string() != *address {
+                return Err(format!("{url} has credentials or a query, which only set_subscriber --address can store"));
+            }
+        }
+        match self.partitions.iter().find(|p| !(0..partitions).contains(*p)) {
+            Some(p) => Err(format!("there is no partition {p}: the queue has {partitions}")),
+            None => Ok(()),
+        }
     }
 
-    /// A record whose topics and partitions apply to every process that names none.
-    pub fn from_operator(subscription: SubscriptionRecord) -> Self {
-        let (operator_topics, operator_partitions) = (seal(&subscription.topics), !subscription.partitions.is_empty());
-        Self { subscription, operator_topics, operator_partitions, ..Self::default() }
+    /// Rejects a fixed endpoint whose IP address the `destinations` option excludes. A name is checked whenever it is dialed.
+    pub fn check_destinations(&self) -> Result<(), String> {
+        let public = AllowList::default().require_public();
+        for address in self.addresses.iter().filter(|_| self.options.is_public_only()) {
+            let dialed = if is_webhook(address) { WebhookUrl::parse(address)?.dial_address() } else { address.clone() };
+            public
+                .check_name(&dialed)
+                .map_err(|denied| format!("cannot push to {dialed} with --destinations public: {denied}"))?;
+        }
+        Ok(())
+    }
+
+    /// Compares what a command or a registration sets, and not the fields that brokers change on their own.
+    pub fn has_settings_of(&self, other: &Self) -> bool {
+        (&self.addresses, self.secrets, &self.topics, &self.partitions, &self.options)
+            == (&other.addresses, other.secrets, &other.topics, &other.partitions, &other.options)
+    }
+
+    /// Whether the subscription includes the partition.
+    pub fn reads(&self, partition: i16) -> bool {
+        self.partitions.is_empty() || self.partitions.binary_search(&partition).is_ok()
+    }
+
+    /// Makes its topics and partitions apply to every process that names none. Otherwise the next registration replaces them.
+    pub fn mark_chosen_by_operator(&mut self) {
+        self.operator_topics = seal(&self.topics);
+        self.operator_partitions = !self.partitions.is_empty();
     }
 
     /// Replaces the operator's topics, and forgets what processes have asked for.
@@ -137,29 +187,10 @@ fn seal_match(filter: &Filter) -> Option<String> {
     seal(&filter.headers.iter().map(|(name, value)| [name.as_bytes(), b"=", value].concat()).collect::<Vec<_>>())
 }
 
-impl Deref for SubscriberRecord {
-    type Target = SubscriptionRecord;
-
-    fn deref(&self) -> &SubscriptionRecord {
-        &self.subscription
-    }
-}
-
-impl DerefMut for SubscriberRecord {
-    fn deref_mut(&mut self) -> &mut SubscriptionRecord {
-        &mut self.subscription
-    }
-}
-
-impl Record for SubscriberRecord {
-    fn from_payload(payload: &[u8]) -> Result<Self, String> {
-        Ok(Self { subscription: SubscriptionRecord::from_payload(payload)?, ..from_json(payload)? })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Record;
 
     /// Each letter is a topic. Returns what each process receives in turn.
     fn received(stored: &str, processes: [&str; 4]) -> [String; 4] {
@@ -168,7 +199,7 @@ mod tests {
             let mut record = SubscriberRecord::from_payload(&payload).unwrap();
             record.set_consumer_topics(&named.bytes().map(|topic| vec![topic]).collect::<Vec<_>>());
             payload = record.to_payload();
-            String::from_utf8(SubscriptionRecord::from_payload(&payload).unwrap().topics.concat()).unwrap()
+            String::from_utf8(SubscriberRecord::from_payload(&payload).unwrap().topics.concat()).unwrap()
         })
     }
 
@@ -180,9 +211,9 @@ mod tests {
         record.set_created(1);
         record.set_filter(of("acme").topic_prefix("invoice."));
         assert!(SubscriberRecord::from_payload(&record.to_payload()).unwrap().has_first_match());
-        let mut changed_by_older_broker = record.clone();
-        changed_by_older_broker.options.filter = of("globex");
-        assert!(!changed_by_older_broker.has_first_match());
+        let mut edited = record.clone();
+        edited.options.filter = of("globex");
+        assert!(!edited.has_first_match());
         record.set_filter(Filter::default());
         record.set_filter(of("acme"));
         assert!(!record.has_first_match());
@@ -192,8 +223,8 @@ mod tests {
     fn only_the_topics_of_the_operator_outlast_a_registration() {
         let of_operator = r#"{"topics": ["a"], "operator_topics": "af63dc4c8601ec8c"}"#;
         assert_eq!(received(of_operator, ["", "b", "c", ""]), ["a", "b", "c", "a"]);
-        let changed_by_older_broker = of_operator.replace(r#"["a"]"#, r#"["d"]"#);
-        assert_eq!(received(&changed_by_older_broker, ["", "b", "c", ""]), ["", "b", "c", ""]);
+        let edited = of_operator.replace(r#"["a"]"#, r#"["d"]"#);
+        assert_eq!(received(&edited, ["", "b", "c", ""]), ["", "b", "c", ""]);
         assert_eq!(received(r#"{"topics": ["a"]}"#, ["", "b", "c", ""]), ["", "b", "c", ""]);
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// A payload written by release 0.1.0.
+/// A payload of format version 1.
 fn fixture(name: &str) -> Vec<u8> {
     std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/v1/{name}.json"))).unwrap()
 }
@@ -30,7 +30,7 @@ fn store() -> MetadataStore {
 }
 
 #[test]
-fn released_payloads_round_trip() {
+fn stored_payloads_round_trip() {
     let queue: QueueRecord = round_trip("queue");
     assert_eq!((queue.partitions, queue.ttl_seconds, queue.state), (4, 3600, QueueState::Enabled));
     assert_eq!(
@@ -38,9 +38,9 @@ fn released_payloads_round_trip() {
         Retention { max_bytes: Some(1_000_000), when_full: Some(FullPolicy::DropOldest), keep_unread: true }
     );
     assert_eq!(round_trip::<QueueRecord>("queue-unlimited").retention, Retention::default());
-    let subscription: SubscriptionRecord = round_trip("subscription");
+    let subscription: SubscriberRecord = round_trip("subscription");
     assert!(subscription.paused && subscription.options.retry_min == Duration::from_secs(2));
-    assert_eq!(round_trip::<AddressRecord>("address").dialect(), Ok((TransportChoice::Framed, ProtocolChoice::Binary)));
+    assert_eq!(round_trip::<EndpointRecord>("address").dialect(), Ok((TransportChoice::Framed, ProtocolChoice::Binary)));
     assert_eq!(round_trip::<TopicsRecord>("topics").0, [b"orders".to_vec(), vec![255, 0]]);
     assert_eq!(round_trip::<Assignment>("assignment").counts().into_values().collect::<Vec<_>>(), [2, 2]);
     assert!(round_trip::<OwnerRecord>("owner").epoch > 0);
@@ -54,7 +54,7 @@ fn hand_written_payloads_are_read_as_meant() {
     let saved = |text: &str| format!("\u{feff} {text}\r\n").into_bytes();
     let utf16: Vec<u8> = "\u{feff}h:1\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     for payload in [saved("h:1"), saved(r#""h:1""#), saved(r#"{"address": " h:1 ", "transport": "FRAMED"}"#), utf16] {
-        assert_eq!(AddressRecord::from_payload(&payload).unwrap().address, "h:1");
+        assert_eq!(EndpointRecord::from_payload(&payload).unwrap().address, "h:1");
     }
     assert_eq!(TopicsRecord::from_payload(&saved("")), Ok(TopicsRecord::default()));
     assert_eq!(Checkpoint::from_payload(&saved(r#"{"timestamp": 7, "sequence": 1}"#), 0).unwrap().id, MessageId::new(7, 1));
@@ -62,7 +62,7 @@ fn hand_written_payloads_are_read_as_meant() {
     assert_eq!((assignment.partitions_of("a").collect(), assignment.broker_of(2)), (vec![0, 1, 3], None));
     let text =
         r#"{"partitions": [2, 0], "options": {"Retry_Min": 2000, "retry-max": "1m30s", "on-poison": "Block", "new": "x"}}"#;
-    let SubscriptionRecord { options, partitions, .. } = SubscriptionRecord::from_payload(&saved(text)).unwrap();
+    let SubscriberRecord { options, partitions, .. } = SubscriberRecord::from_payload(&saved(text)).unwrap();
     assert_eq!((options.retry_min.as_secs(), options.retry_max.as_secs(), options.on_poison), (2, 90, OnPoison::Block));
     assert_eq!(partitions, [0, 2]);
 }
@@ -70,13 +70,13 @@ fn hand_written_payloads_are_read_as_meant() {
 #[test]
 fn an_address_asks_for_tls_by_scheme_or_by_field() {
     for text in ["tls://h:1", r#"{"address":"h:1","tls":true}"#, r#"{"address":"tls://h:1","tls":true}"#] {
-        assert_eq!(AddressRecord::from_payload(text.as_bytes()).unwrap().address, "tls://h:1");
+        assert_eq!(EndpointRecord::from_payload(text.as_bytes()).unwrap().address, "tls://h:1");
     }
 }
 
 #[test]
 fn invalid_payloads_name_the_problem() {
-    let address = |text: &str| AddressRecord::from_payload(text.as_bytes()).unwrap_err();
+    let address = |text: &str| EndpointRecord::from_payload(text.as_bytes()).unwrap_err();
     let assignment = |text: &str| Assignment::from_payload(text.as_bytes(), 4).unwrap_err();
     let checkpoint = |text: &str| Checkpoint::from_payload(text.as_bytes(), 0).unwrap_err();
     let queue = |max_bytes, when_full: Option<&str>, keep_unread| {
@@ -123,7 +123,7 @@ fn a_seek_keeps_the_start_unless_it_goes_further_back() {
 async fn concurrent_updates_keep_each_other_and_unknown_fields() {
     let store = store();
     store.create_node("/s", br#"{"paused": true, "team": "a", "options": {"Calls": 1, "future": [1]}}"#).await.unwrap();
-    let change = |record: &mut SubscriptionRecord| {
+    let change = |record: &mut SubscriberRecord| {
         record.paused = false;
         record.options.calls += 1;
         Ok::<_, MetadataError>(())

@@ -36,6 +36,7 @@ mod selection;
 mod steering;
 mod subscribers_across_brokers;
 mod task_figures;
+mod versions;
 mod waiting_commands;
 mod webhooks;
 mod zookeeper_away;

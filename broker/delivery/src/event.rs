@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, Progress, SubscriptionOptions};
+use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use hqueue_storage::delayed::Row;
@@ -179,7 +179,7 @@ pub enum Event<'a> {
         filter: u64,
         may_exclude: bool,
     },
-    Reconfigured(&'a SubscriptionOptions, Parallelism),
+    Reconfigured(&'a SubscriptionConfig, Parallelism),
     /// The time between two messages of a key has changed.
     KeyInterval(Option<Duration>),
     /// An operator asked at this time to retry everything from the first attempt.

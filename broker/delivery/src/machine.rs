@@ -4,7 +4,7 @@ mod positions;
 
 use std::time::Duration;
 
-use hqueue_metadata::{Ordering, Progress, SubscriptionOptions};
+use hqueue_metadata::{Ordering, Progress, SubscriptionConfig};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::delayed::Row;
 use tokio::time::Instant;
@@ -65,7 +65,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    pub fn new(options: &SubscriptionOptions, start: Start, now: Instant) -> Self {
+    pub fn new(options: &SubscriptionConfig, start: Start, now: Instant) -> Self {
         let Start { checkpoint, progress, last, filter, last_resume, can_dead_letter, parallelism, endpoints, seed } = start;
         let policy = Policy::new(options, parallelism);
         let mut random = fastrand::Rng::with_seed(seed);
@@ -896,7 +896,7 @@ impl Delivery {
         self.lanes.set_interval(interval);
     }
 
-    fn reconfigure(&mut self, options: &SubscriptionOptions, parallelism: Parallelism) {
+    fn reconfigure(&mut self, options: &SubscriptionConfig, parallelism: Parallelism) {
         self.policy = Policy::new(options, parallelism);
         if self.policy.regroups(self.lanes.rules()) {
             self.begin(Change::Regroup);

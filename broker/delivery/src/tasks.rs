@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{Ordering, Replayed, SubscriptionOptions};
+use hqueue_metadata::{Ordering, Replayed, SubscriptionConfig};
 use siphasher::sip::SipHasher13;
 
 /// This `--max-span`, which is the default and the largest, sets no limit.
@@ -108,7 +108,7 @@ pub enum Stale {
 }
 
 /// Whether outages are judged for each task. They are not if any job that waits could hold up its whole partition.
-pub fn has_task_outages(options: &SubscriptionOptions) -> bool {
+pub fn has_task_outages(options: &SubscriptionConfig) -> bool {
     options.ordering != Ordering::Partition && options.max_span >= UNLIMITED_SPAN
 }
 

@@ -37,7 +37,7 @@ use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{MetadataStore, QueueState};
 use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::rpc::{AddDeadLetter, AddDeadLetterArgs, FindDeadLetters, FindDeadLettersArgs, RedeliverArgs};
+use hqueue_protocol::rpc::{FindDeadLetters, FindDeadLettersArgs, RedeliverArgs};
 pub use offers::offer_local;
 pub use redrive::Redrives;
 pub use retries::{Retries, offer_retries_local};

@@ -10,7 +10,6 @@ use hqueue_storage::store::StoreError;
 
 /// Why a copy was not finished.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum MigrationError {
     #[error(
         "it belongs to a member of a cluster, and only a standalone broker can be migrated: use `hqueue scan` and `hqueue import`"

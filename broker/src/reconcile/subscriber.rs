@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{FormerTtl, Notifications, Record, SubscriberRecord, SubscriptionRecord, TopicsRecord, is_webhook, paths};
+use hqueue_metadata::{FormerTtl, Notifications, Record, SubscriberRecord, TopicsRecord, is_webhook, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::{KEY_HEADER, partition_of_key};
@@ -162,7 +162,7 @@ impl<'a> Subscriber<'a> {
         let last_resume = stored.as_ref().and_then(|stored| stored.last_resume).unwrap_or(0);
         let origin = stored.as_ref().map(|stored| (stored.created, stored.has_first_match()));
         let notifications = stored.as_ref().map(|stored| stored.notifications.clone());
-        let mut record = stored.map(|stored| stored.subscription);
+        let mut record = stored;
         self.is_inherited |= listed.is_inherited;
         let fixed = match &record {
             Some(record) => self.fixed_endpoints(record).await?,
@@ -232,7 +232,7 @@ impl<'a> Subscriber<'a> {
         let found = [(Kind::EndpointDown, pause), (Kind::Settings, warning), (Kind::MessagesLost, loss)];
         subscription.status().set_problems(found.into_iter().filter_map(|(kind, text)| Some(kind.problem(text?))).collect());
         if is_stored && retain != retained {
-            let store = |record: &mut SubscriptionRecord| {
+            let store = |record: &mut SubscriberRecord| {
                 record.retained_topics.clone_from(&retain);
                 Ok::<_, Refusal>(())
             };
@@ -313,11 +313,11 @@ impl<'a> Subscriber<'a> {
     fn apply_topics(
         &mut self,
         subscription: &Arc<Subscription>,
-        record: &SubscriptionRecord,
+        record: &SubscriberRecord,
         members: &Members,
         retained: Option<TopicsRecord>,
     ) -> (Option<TopicsRecord>, Option<String>) {
-        let SubscriptionRecord { topics: stored, options, .. } = record.clone();
+        let SubscriberRecord { topics: stored, options, .. } = record.clone();
         // Members do not choose the topics of a subscriber that has a filter.
         if !options.filter.is_empty() {
             self.topics = TopicSelector::default();
@@ -396,7 +396,7 @@ impl<'a> Subscriber<'a> {
     }
 
     /// The endpoints that the record lists. Unreadable secrets are a fault, so that nothing is ever sent unsigned.
-    async fn fixed_endpoints(&mut self, record: &SubscriptionRecord) -> Result<Vec<(EndpointSpec, Takes)>, Refusal> {
+    async fn fixed_endpoints(&mut self, record: &SubscriberRecord) -> Result<Vec<(EndpointSpec, Takes)>, Refusal> {
         let queue = self.queue.name.as_str();
         let secrets = match record.secrets {
             Some(id) => {
@@ -435,7 +435,7 @@ impl<'a> Subscriber<'a> {
     }
 
     /// Creates the subscription, or applies the record's options to the running one.
-    fn subscription_for(&self, record: &SubscriptionRecord) -> Arc<Subscription> {
+    fn subscription_for(&self, record: &SubscriberRecord) -> Arc<Subscription> {
         let queue = &self.queue;
         let name = &*self.name;
         let broker = &self.parent.subscriptions;

@@ -31,7 +31,7 @@ use crate::cluster::SessionBook;
 use crate::http::{self, Guard, MetricsSource};
 use crate::lookups::Lookups;
 use crate::memory::{MemoryBudgets, Use};
-use crate::options::{Options, PostgresUrl, ProcessOptions};
+use crate::options::{Options, PostgresUrl};
 use crate::placement::Placement;
 use crate::subscription::FailureFile;
 use crate::tasks::TaskScope;
@@ -55,23 +55,15 @@ pub struct Broker {
 impl Broker {
     /// Starts a broker. Each queue is served as soon as it is open, and this returns once every queue is open or has failed to open.
     /// A cluster member waits for ZooKeeper or PostgreSQL indefinitely.
-    pub async fn start(options: Options) -> Result<Self, StartError> {
-        Self::start_with(options, ProcessOptions::default()).await
-    }
-
-    /// Like [`start`](Self::start), with a memory limit and other settings of the hosting process.
-    pub async fn start_with(options: Options, process: ProcessOptions) -> Result<Self, StartError> {
-        Self::launch(options, process).await
+    ///
+    /// The future is boxed, like that of `shut_down`, so that the broker is not compiled again in the crate that awaits it.
+    pub fn start(options: Options) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move { Self::assemble(&Config::new(options)?).await })
     }
 
     /// Validates the options as a start does, without using the data directory or the network.
-    pub fn check(options: Options, process: ProcessOptions) -> Result<(), StartError> {
-        Config::new(options, process).map(drop)
-    }
-
-    /// Boxed, like `shut_down`, so that the broker is not compiled again in the crate that awaits it.
-    fn launch(options: Options, process: ProcessOptions) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(async move { Self::assemble(&Config::new(options, process)?).await })
+    pub fn check(options: Options) -> Result<(), StartError> {
+        Config::new(options).map(drop)
     }
 
     async fn assemble(config: &Config) -> Result<Self, StartError> {

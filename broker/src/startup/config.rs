@@ -14,7 +14,7 @@ use super::advertised::check_advertised;
 use super::start_error::StartError;
 use crate::api::AccessControl;
 use crate::lookups::Lookups;
-use crate::options::{Coordination, HttpApi, Options, OutboxOptions, PostgresOptions, ProcessOptions, Store, WebhookProxy};
+use crate::options::{Coordination, HttpApi, Options, OutboxOptions, PostgresOptions, Store, WebhookProxy};
 
 /// Where messages are stored.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub enum Backend {
     Postgres(Box<PostgresOptions>),
 }
 
-/// [`Options`] and [`ProcessOptions`] describe the fields.
+/// [`Options`] describes the fields.
 #[derive(Debug)]
 pub struct Config {
     pub backend: Backend,
@@ -51,23 +51,23 @@ pub struct Config {
 }
 
 impl Config {
-    pub fn new(options: Options, process: ProcessOptions) -> Result<Self, StartError> {
+    pub fn new(options: Options) -> Result<Self, StartError> {
         options.check()?;
         options.advertise.as_deref().map_or(Ok(()), check_advertised)?;
         let zookeeper = match options.coordination {
             Coordination::Embedded => None,
             Coordination::ZooKeeper(zookeeper) => Some(zookeeper),
         };
-        if process.security.is_some() && zookeeper.as_ref().is_some_and(|zookeeper| zookeeper.auth.is_none()) {
+        if options.security.is_some() && zookeeper.as_ref().is_some_and(|zookeeper| zookeeper.auth.is_none()) {
             let reason =
                 "--security requires --zookeeper-auth (or HQUEUE_ZOOKEEPER_AUTH), because writing a znode bypasses all grants";
             return Err(CoordinationError::Failed(reason.to_owned()).into());
         }
-        let backend = match (process.postgres, options.store) {
-            (None, Store::Log) => Backend::Log(options.durability),
-            (None, Store::HBase(options)) => Backend::HBase { options, own_tables: process.hbase_own_tables },
-            (Some(postgres), Store::Log) if zookeeper.is_none() => Backend::Postgres(Box::new(postgres)),
-            (Some(_), _) => {
+        let backend = match options.store {
+            Store::Log => Backend::Log(options.durability),
+            Store::HBase(hbase) => Backend::HBase { options: hbase, own_tables: options.hbase_own_tables },
+            Store::Postgres(postgres) if zookeeper.is_none() => Backend::Postgres(postgres),
+            Store::Postgres(_) => {
                 let reason = "it holds both messages and metadata, and cannot be combined with ZooKeeper or HBase".to_owned();
                 return Err(StoreError::Remote { what: "--postgres", reason, retryable: false }.into());
             }
@@ -75,20 +75,20 @@ impl Config {
         Ok(Self {
             backend,
             zookeeper,
-            outboxes: process.outboxes,
+            outboxes: options.outboxes,
             data: options.data,
             listen: options.listen,
             advertise: options.advertise,
             http: options.http,
-            http_api: process.http_api,
-            access: Arc::new(AccessControl::new(process.security, process.allow_plaintext)),
-            push_allow: process.push_allow,
-            webhook_proxy: process.webhook_proxy,
-            hold_delivery: process.hold_delivery,
-            memory_limit: process.memory_limit,
+            http_api: options.http_api,
+            access: Arc::new(AccessControl::new(options.security, options.allow_plaintext)),
+            push_allow: options.push_allow,
+            webhook_proxy: options.webhook_proxy,
+            hold_delivery: options.hold_delivery,
+            memory_limit: options.memory_limit,
             tail_cache_bytes: options.tail_cache_bytes,
             max_message_bytes: options.max_message_bytes,
-            dropped_log_lines: process.dropped_log_lines,
+            dropped_log_lines: options.dropped_log_lines,
         })
     }
 

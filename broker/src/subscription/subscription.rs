@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_delivery::{EndpointIds, Event, HoldEvent};
-use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig, SubscriptionRecord, is_webhook};
+use hqueue_metadata::{Checkpoint, Progress, SubscriberRecord, SubscriptionConfig, is_webhook};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
@@ -44,7 +44,7 @@ pub struct Subscription {
     context: Arc<WorkerContext>,
     endpoints: EndpointSet,
     workers: RwLock<BTreeMap<i16, Arc<SubscriptionWorker>>>,
-    record: Mutex<SubscriptionRecord>,
+    record: Mutex<SubscriberRecord>,
     /// False for a subscriber that was registered by hand, whose `record` is only the defaults.
     is_record_stored: AtomicBool,
     /// Until when a record may still be on its way. `None` once it has been found missing after that.
@@ -60,7 +60,7 @@ pub struct Subscription {
 
 impl Subscription {
     #[must_use]
-    pub fn new(broker: &BrokerParts, queue: QueueParts, name: &str, record: SubscriptionRecord, filter: TopicFilter) -> Self {
+    pub fn new(broker: &BrokerParts, queue: QueueParts, name: &str, record: SubscriberRecord, filter: TopicFilter) -> Self {
         let gate =
             Gate::new(Arc::clone(&queue.ownership), Arc::clone(&queue.disabled), broker.hold_delivery, broker.scope.stop.clone());
         let calls = Calls::new(&broker.calls, queue.history.clone(), (queue.uid, name.into()));
@@ -114,7 +114,7 @@ impl Subscription {
     }
 
     #[must_use]
-    pub fn record(&self) -> SubscriptionRecord {
+    pub fn record(&self) -> SubscriberRecord {
         self.record.lock().clone()
     }
 
@@ -134,7 +134,7 @@ impl Subscription {
     }
 
     /// Commands return once they see their record here, so its options and filter have to be applied first.
-    pub fn set_record(&self, record: SubscriptionRecord, is_stored: bool) {
+    pub fn set_record(&self, record: SubscriberRecord, is_stored: bool) {
         self.digest.clear();
         choose_history(self.reporter(), &record);
         *self.record.lock() = record;
@@ -525,7 +525,7 @@ impl Subscription {
 }
 
 /// Applies `--history`, which is on by default for jobs and webhooks.
-fn choose_history(reporter: &Reporter, record: &SubscriptionRecord) {
+fn choose_history(reporter: &Reporter, record: &SubscriberRecord) {
     let has_jobs = reporter.tasks.is_enabled() || reporter.is_celery();
     let has_webhook = record.addresses.iter().any(|address| is_webhook(address));
     reporter.calls.set_keeps_history(record.options.keeps_history().unwrap_or(has_jobs || has_webhook));

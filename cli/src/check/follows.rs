@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hqueue_broker::SubscriptionOptions;
+use hqueue_broker::SubscriptionConfig;
 use hqueue_protocol::duration::format;
 use hqueue_protocol::endpoint::EndpointOptions;
 use hqueue_protocol::limits::CALL_LIMIT_BYTES;
@@ -60,7 +60,7 @@ fn of_round_trips(median_ms: f64) -> Option<String> {
 }
 
 fn of_size(found: &Subscriber) -> String {
-    let default = SubscriptionOptions::default().batch_bytes;
+    let default = SubscriptionConfig::default().batch_bytes;
     match &found.large {
         None => format!("calls can be as large as --batch-bytes (default {default}); test that size with --large 1MiB"),
         Some(trial) if trial.answer.is_some() => {
@@ -82,7 +82,7 @@ fn of_size(found: &Subscriber) -> String {
 
 fn of_batch(trial: &Trial) -> Option<String> {
     (!trial.is_consumed()).then(|| {
-        let attempts = SubscriptionOptions::default().max_attempts;
+        let attempts = SubscriptionConfig::default().max_attempts;
         format!(
             "messages with this result are tried up to {attempts} times (--max-attempts), and then dead-lettered (--on-poison)"
         )

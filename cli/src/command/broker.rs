@@ -67,7 +67,7 @@ fn zookeeper(text: &str) -> Result<ZooKeeperOptions, String> {
 impl Broker {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let url = self.postgres.map(|ParsedUrl(url)| url).transpose().map_err(Failure::Usage)?;
-        let postgres = url.map(|url| PostgresOptions::new(url, self.session_timeout));
+        let postgres = url.map(|url| PostgresOptions { url, session_timeout: self.session_timeout });
         let coordination = self.zookeeper.map_or(Coordination::Embedded, |zookeeper| {
             if paths::has_variable(&zookeeper.root) {
                 warn(format_args!("variables are not expanded, so the ZooKeeper root is {:?}", zookeeper.root));

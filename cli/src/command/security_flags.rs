@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use hqueue_broker::ProcessOptions;
+use hqueue_broker::Options;
 use hqueue_security::Security;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
@@ -35,14 +35,15 @@ impl SecurityFlags {
         self.security.is_some()
     }
 
-    /// Loads the directory into `process`, and returns the task that reloads it. From now on SIGHUP does not end the process.
-    pub(super) fn apply(&self, process: &mut ProcessOptions) -> Result<AbortOnDropHandle<()>, Failure> {
+    /// Loads the directory into `options`, and returns the task that reloads it. From now on SIGHUP does not end the process.
+    pub(super) fn apply(&self, options: &mut Options) -> Result<AbortOnDropHandle<()>, Failure> {
         let hangups = signal(SignalKind::hangup())?;
         let Some(dir) = &self.security else { return Ok(AbortOnDropHandle::new(tokio::spawn(ignore(hangups)))) };
         let watcher = Watcher::new(["ca.pem", "broker.pem", "broker.key"].map(|name| dir.join(name)));
         let security = Arc::new(Security::load(dir).map_err(invalid)?);
         check_certificate(&security);
-        (process.security, process.allow_plaintext) = (Some(Arc::clone(&security)), self.allow_plaintext);
+        options.security = Some(Arc::clone(&security));
+        options.allow_plaintext = self.allow_plaintext;
         Ok(AbortOnDropHandle::new(tokio::spawn(keep_current(security, hangups, watcher))))
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use hqueue_broker::{
     Broker, Coordination, Durability, HBaseOptions, HttpApi, MESSAGE_BYTES_LIMIT, MIN_MEMORY_LIMIT, Options, OutboxOptions,
-    PostgresOptions, ProcessOptions, SMALLEST_TAIL_CACHE, Store,
+    PostgresOptions, SMALLEST_TAIL_CACHE, Store,
 };
 use hqueue_protocol::dial::AllowRule;
 use hqueue_protocol::size;
@@ -168,18 +168,18 @@ fn namespace(text: &str) -> Result<String, String> {
 }
 
 /// A running broker only warns about these, because its other work does not depend on them.
-fn check_principals(process: &ProcessOptions) -> Result<(), Failure> {
-    let Some(policy) = process.security.as_ref().map(|security| security.policy()) else { return Ok(()) };
-    match process.outboxes.iter().filter_map(|outbox| outbox.principal.as_ref()).find(|name| policy.by_name(name).is_none()) {
+fn check_principals(options: &Options) -> Result<(), Failure> {
+    let Some(policy) = options.security.as_ref().map(|security| security.policy()) else { return Ok(()) };
+    match options.outboxes.iter().filter_map(|outbox| outbox.principal.as_ref()).find(|name| policy.by_name(name).is_none()) {
         Some(name) => Err(Failure::failed(format_args!("--outbox-principal: there is no principal {name:?}"))),
         None => Ok(()),
     }
 }
 
 impl Serving {
-    fn kept(&self) -> Result<Store, Failure> {
+    fn kept(&self, postgres: Option<PostgresOptions>) -> Result<Store, Failure> {
         match (&self.store, &self.hbase) {
-            (Kept::Log, None) => Ok(Store::Log),
+            (Kept::Log, None) => Ok(postgres.map_or(Store::Log, |postgres| Store::Postgres(Box::new(postgres)))),
             (Kept::Log, Some(_)) => Err(Failure::Usage("--hbase requires --store hbase".to_owned())),
             (Kept::Hbase, gateways) => {
                 let addresses = gateways.as_ref().map(|Gateways(addresses)| addresses.clone()).unwrap_or_default();
@@ -195,13 +195,13 @@ impl Serving {
         }
         let mut principals = self.outbox_principal.iter().cloned().cycle();
         let options = |ParsedUrl(url)| match url {
-            Ok(url) => Ok(OutboxOptions::new(url, principals.next())),
+            Ok(url) => Ok(OutboxOptions { url, principal: principals.next() }),
             Err(error) => Err(Failure::Usage(format!("--outbox: {error}"))),
         };
         self.outbox.iter().cloned().map(options).collect()
     }
 
-    fn process_options(&self) -> Result<ProcessOptions, Failure> {
+    fn options(&self, coordination: Coordination, store: Store, advertise: Option<String>) -> Result<Options, Failure> {
         if let Some(half) = self.memory_limit.map(|limit| limit / 2)
             && self.tail_cache_bytes > half
             && self.tail_cache_bytes != Options::default().tail_cache_bytes
@@ -209,32 +209,7 @@ impl Serving {
             let half = size::format(half as u64);
             return Err(Failure::Usage(format!("--tail-cache-bytes can be at most {half}, half of --memory-limit")));
         }
-        let mut process = ProcessOptions::default();
-        process.outboxes = self.outboxes()?;
-        process.memory_limit = self.memory_limit;
-        process.dropped_log_lines = Some(crate::stderr::dropped_lines);
-        process.push_allow.clone_from(&self.push_allow);
-        process.webhook_proxy = self.proxy.proxy()?;
-        process.hold_delivery = self.hold_delivery;
-        process.hbase_own_tables = self.hbase_own_tables;
-        process.http_api = match self.http_api {
-            ServeApi::Auto => HttpApi::Auto,
-            ServeApi::On => HttpApi::On,
-            ServeApi::Off => HttpApi::Off,
-        };
-        Ok(process)
-    }
-
-    /// Runs a broker until a signal ends it.
-    pub(crate) async fn run(
-        self,
-        coordination: Coordination,
-        postgres: Option<PostgresOptions>,
-        advertise: Option<String>,
-    ) -> Result<(), Failure> {
-        let (store, mut process) = (self.kept()?, self.process_options()?);
-        process.postgres = postgres;
-        let options = Options {
+        Ok(Options {
             coordination,
             store,
             advertise,
@@ -247,18 +222,41 @@ impl Serving {
             },
             max_message_bytes: self.max_message_bytes,
             tail_cache_bytes: self.tail_cache_bytes,
-        };
+            outboxes: self.outboxes()?,
+            memory_limit: self.memory_limit,
+            dropped_log_lines: Some(crate::stderr::dropped_lines),
+            push_allow: self.push_allow.clone(),
+            webhook_proxy: self.proxy.proxy()?,
+            hold_delivery: self.hold_delivery,
+            hbase_own_tables: self.hbase_own_tables,
+            http_api: match self.http_api {
+                ServeApi::Auto => HttpApi::Auto,
+                ServeApi::On => HttpApi::On,
+                ServeApi::Off => HttpApi::Off,
+            },
+            ..Options::default()
+        })
+    }
+
+    /// Runs a broker until a signal ends it.
+    pub(crate) async fn run(
+        self,
+        coordination: Coordination,
+        postgres: Option<PostgresOptions>,
+        advertise: Option<String>,
+    ) -> Result<(), Failure> {
+        let mut options = self.options(coordination, self.kept(postgres)?, advertise)?;
         if self.check {
-            process.security = self.security.check(options.advertise.as_deref())?;
-            check_principals(&process)?;
-            return Broker::check(options, process).map_err(Failure::failed);
+            options.security = self.security.check(options.advertise.as_deref())?;
+            check_principals(&options)?;
+            return Broker::check(options).map_err(Failure::failed);
         }
-        crate::allocator::fit_to(hqueue_broker::memory_limit(&options, &process));
+        crate::allocator::fit_to(hqueue_broker::memory_limit(&options));
         // Only now, because re-executing the process would reset the handler of SIGHUP.
-        let _reloads = self.security.apply(&mut process)?;
+        let _reloads = self.security.apply(&mut options)?;
         let mut signals = Signals::new()?;
-        let scheme = if process.security.is_some() { "https" } else { "http" };
-        let start = Broker::start_with(options, process);
+        let scheme = if options.security.is_some() { "https" } else { "http" };
+        let start = Broker::start(options);
         let broker = tokio::select! {
             started = start => started.map_err(Failure::failed)?,
             // Nothing was promised to anybody yet: there is nothing to end in order.

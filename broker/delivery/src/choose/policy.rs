@@ -1,6 +1,6 @@
 //! The limits that a subscriber's options set.
 
-use hqueue_metadata::{Ordering, SubscriptionOptions};
+use hqueue_metadata::{Ordering, SubscriptionConfig};
 
 use crate::lanes::{Parallelism, Rules};
 use crate::tasks::UNLIMITED_SPAN;
@@ -20,11 +20,11 @@ pub struct Policy {
 }
 
 impl Policy {
-    pub fn new(options: &SubscriptionOptions, parallelism: Parallelism) -> Self {
+    pub fn new(options: &SubscriptionConfig, parallelism: Parallelism) -> Self {
         let max_calls = match options.ordering {
             Ordering::Partition => 1,
             Ordering::Key => u32::MAX,
-            Ordering::None => options.calls,
+            Ordering::None => options.call_limit().unwrap_or(u32::MAX),
         };
         let has_span = options.ordering != Ordering::Partition && options.max_span < UNLIMITED_SPAN;
         Self {

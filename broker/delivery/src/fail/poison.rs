@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_metadata::{OnPoison, SubscriptionOptions};
+use hqueue_metadata::{OnPoison, SubscriptionConfig};
 use hqueue_protocol::id::MessageId;
 
 use super::judge::AttemptLimit;
@@ -34,11 +34,11 @@ impl Poison {
     pub const ONE_ATTEMPT: Self =
         Self { limit: AttemptLimit::of_subscriber(1), on_poison: OnPoison::DeadLetter, can_dead_letter: true };
 
-    pub const fn new(options: &SubscriptionOptions, can_dead_letter: bool) -> Self {
+    pub const fn new(options: &SubscriptionConfig, can_dead_letter: bool) -> Self {
         Self { limit: AttemptLimit::of_subscriber(options.max_attempts), on_poison: options.on_poison, can_dead_letter }
     }
 
-    pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
+    pub const fn reconfigure(&mut self, options: &SubscriptionConfig) {
         *self = Self::new(options, self.can_dead_letter);
     }
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use hqueue_metadata::SubscriptionOptions;
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
@@ -48,7 +48,7 @@ pub struct Task<'a> {
 }
 
 impl RetryState {
-    pub fn new(options: &SubscriptionOptions, random: fastrand::Rng) -> Self {
+    pub fn new(options: &SubscriptionConfig, random: fastrand::Rng) -> Self {
         Self::with(options.retry_min, options.retry_max, has_task_outages(options), random)
     }
 
@@ -72,7 +72,7 @@ impl RetryState {
         Self::with(self.min, self.max, self.has_task_outages, self.random.fork())
     }
 
-    pub fn reconfigure(&mut self, options: &SubscriptionOptions) {
+    pub fn reconfigure(&mut self, options: &SubscriptionConfig) {
         self.min = options.retry_min;
         self.max = options.retry_max;
         self.has_task_outages = has_task_outages(options);

@@ -11,7 +11,7 @@ type Step = Box<dyn Fn(&mut Delivery) -> String>;
 
 pub(super) struct Checked {
     delivery: Delivery,
-    beginning: (SubscriptionOptions, Start, Instant),
+    beginning: (SubscriptionConfig, Start, Instant),
     /// Each input with its output, if they are recorded.
     pub(super) tape: Option<Vec<(Step, String)>>,
     /// Tests that only measure a large workload check less often, because a check visits every lane.
@@ -32,7 +32,7 @@ impl Deref for Checked {
 }
 
 impl Checked {
-    pub(super) fn new(options: &SubscriptionOptions, start: Start, now: Instant) -> Self {
+    pub(super) fn new(options: &SubscriptionConfig, start: Start, now: Instant) -> Self {
         let delivery = Delivery::new(options, start.clone(), now);
         Self {
             delivery,

@@ -54,7 +54,7 @@ impl Disk {
     }
 
     /// Starts a state machine as a new owner would, and deletes the rows that it does not use.
-    pub(super) fn start(&mut self, options: &SubscriptionOptions, filter: u64, now: Instant) -> Checked {
+    pub(super) fn start(&mut self, options: &SubscriptionConfig, filter: u64, now: Instant) -> Checked {
         let checkpoint = Checkpoint::from_payload(&self.node, self.version).unwrap();
         let progress = Progress::from_node(&self.node, checkpoint);
         self.rows.retain(|key, _| token_of(key) == progress.record);

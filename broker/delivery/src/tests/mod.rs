@@ -24,7 +24,7 @@ mod workload;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, Ordering, Progress, SubscriptionOptions};
+use hqueue_metadata::{Checkpoint, Ordering, Progress, SubscriptionConfig};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredSlice};
 use tokio::time::Instant;
@@ -56,7 +56,7 @@ fn endpoints_are(addresses: &[&str]) -> Event<'static> {
 
 /// A state machine and its partition, in which message `n` has the id `n:0` and the key `n % keys`.
 struct Fixture {
-    options: SubscriptionOptions,
+    options: SubscriptionConfig,
     delivery: Checked,
     disk: Disk,
     stored: RangeInclusive<i64>,
@@ -66,10 +66,10 @@ struct Fixture {
 
 impl Fixture {
     fn new(ordering: Ordering, messages: i64, keys: i64) -> Self {
-        Self::with(SubscriptionOptions { ordering, ..Default::default() }, messages, keys)
+        Self::with(SubscriptionConfig { ordering, ..Default::default() }, messages, keys)
     }
 
-    fn with(options: SubscriptionOptions, messages: i64, keys: i64) -> Self {
+    fn with(options: SubscriptionConfig, messages: i64, keys: i64) -> Self {
         let now = Instant::now();
         let mut disk = Disk::new(now);
         Self { delivery: disk.start(&options, 0, now), disk, options, stored: 1..=messages, keys, now }
@@ -254,7 +254,7 @@ fn a_call_from_before_a_seek_keeps_its_keys_and_moves_nothing() {
 #[test]
 fn many_messages_pass_a_failing_one_and_a_restart_repeats_none() {
     for (ordering, keys) in [(Ordering::None, 1), (Ordering::Key, 2), (Ordering::Key, 10), (Ordering::Key, 500)] {
-        let options = SubscriptionOptions { ordering, max_span: 1_000_000, ..Default::default() };
+        let options = SubscriptionConfig { ordering, max_span: 1_000_000, ..Default::default() };
         let mut fixture = Fixture::with(options, 12_000, keys);
         let waiting = |last: i64| if ordering == Ordering::Key { last / keys } else { 1 };
         let mut consumed = Vec::new();
@@ -313,7 +313,7 @@ fn long_backlogs_stay_in_order_whatever_fails() {
     for seed in 0..6 {
         let mut random = fastrand::Rng::with_seed(seed);
         let options =
-            SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, max_attempts: 1000, ..Default::default() };
+            SubscriptionConfig { ordering: Ordering::Key, max_span: 1_000_000, max_attempts: 1000, ..Default::default() };
         let keys = random.i64(1..8);
         let mut consumed = Vec::new();
         let mut fixture = Fixture::with(options, 0, keys);
@@ -393,8 +393,7 @@ fn a_limit_bounds_the_memory_and_stops_nothing() {
 
 #[test]
 fn a_failing_key_does_not_fill_a_small_lookahead() {
-    let mut fixture =
-        Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1000, ..Default::default() }, 300, 3);
+    let mut fixture = Fixture::with(SubscriptionConfig { ordering: Ordering::Key, max_span: 1000, ..Default::default() }, 300, 3);
     fixture.delivery.memory = 20 * LANE_BYTES;
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
     assert_eq!(fixture.delivery.report().finished, 200);
@@ -477,7 +476,7 @@ fn adopted_jobs_are_not_sent_and_finish_only_their_own_messages() {
 
 #[test]
 fn the_job_of_a_key_with_a_stored_backlog_is_adopted_after_a_restart() {
-    let options = SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() };
+    let options = SubscriptionConfig { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() };
     let mut fixture = Fixture::with(options, 30_000, 3);
     while fixture.next_call().is_some() {}
     fixture.restart();
@@ -487,7 +486,7 @@ fn the_job_of_a_key_with_a_stored_backlog_is_adopted_after_a_restart() {
 
 #[test]
 fn the_stored_backlog_of_a_running_key_is_not_in_the_way_of_another_key() {
-    let options = SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() };
+    let options = SubscriptionConfig { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() };
     let mut fixture = Fixture::with(options, 60_000, 2);
     let running = loop {
         let (call, ids) = fixture.next_call().unwrap();

@@ -14,7 +14,7 @@ const FORGOTTEN: Duration = Duration::from_millis(2001);
 pub(super) struct Model {
     pub(super) delivery: Checked,
     pub(super) disk: Disk,
-    options: SubscriptionOptions,
+    options: SubscriptionConfig,
     is_narrow: bool,
     /// Index 0 is unused.
     pub(super) log: Vec<Stored>,
@@ -71,7 +71,7 @@ impl Model {
     pub(super) fn with(ordering: Ordering, connections: u32) -> Self {
         let now = Instant::now();
         let options =
-            SubscriptionOptions { ordering, calls: 1000, max_span: 1_000_000, max_attempts: 100_000, ..Default::default() };
+            SubscriptionConfig { ordering, calls: 1000, max_span: 1_000_000, max_attempts: 100_000, ..Default::default() };
         let mut disk = Disk::new(now);
         let unused = Stored {
             key: u32::MAX,

@@ -81,7 +81,7 @@ impl Owners {
     pub(super) fn new(seed: u32) -> Self {
         fastrand::seed(seed.into());
         let ordering = [Ordering::Key, Ordering::Key, Ordering::Partition, Ordering::None][fastrand::usize(..4)];
-        let options = SubscriptionOptions { ordering, calls: 1000, ..Default::default() };
+        let options = SubscriptionConfig { ordering, calls: 1000, ..Default::default() };
         let mut fixture = Fixture::with(options, 300, fastrand::choice([3, 7, 100]).unwrap());
         fixture.disk.parallelism = Parallelism::new(fastrand::choice([1, 1, 3]).unwrap(), fastrand::bool());
         fixture.delivery.memory = fastrand::choice([40 * LANE_BYTES, usize::MAX]).unwrap();

@@ -231,7 +231,7 @@ fn a_key_whose_calls_hang_leaves_the_extra_connections_to_the_others() {
 #[test]
 fn a_job_deep_in_its_backlog_is_adopted_within_the_memory() {
     let mut fixture =
-        Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() }, 1500, 1);
+        Fixture::with(SubscriptionConfig { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() }, 1500, 1);
     fixture.disk.parallelism = Parallelism::new(2, false);
     fixture.delivery.memory = LITTLE_MEMORY;
     fixture.restart();

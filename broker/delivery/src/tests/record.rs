@@ -76,7 +76,7 @@ fn expiry_counts_the_messages_that_are_only_in_the_record() {
 #[test]
 fn a_skipped_backlog_is_dead_lettered_in_one_ordered_batch_across_a_restart() {
     let mut fixture =
-        Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() }, 50, 1);
+        Fixture::with(SubscriptionConfig { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() }, 50, 1);
     fixture.drain(|_| Reply::Deferred(HOUR));
     fixture.delivery.handle(Event::SkipKey(KeyPage::first(b"0")), fixture.now);
     fixture.delivery.handle(Event::DeadLettered(id(1)), fixture.now);
@@ -100,7 +100,7 @@ fn a_record_that_is_drained_deletes_its_rows() {
 #[test]
 fn changes_that_do_not_fit_in_one_write_are_stored_in_several() {
     let mut fixture =
-        Fixture::with(SubscriptionOptions { ordering: Ordering::None, max_span: 1_000_000, ..Default::default() }, 0, 1);
+        Fixture::with(SubscriptionConfig { ordering: Ordering::None, max_span: 1_000_000, ..Default::default() }, 0, 1);
     fixture.delivery.check_every = SPARSE_CHECKS;
     for last in 1..=20_000 {
         fixture.stored = 1..=last;

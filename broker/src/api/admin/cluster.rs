@@ -12,7 +12,7 @@ use hqueue_protocol::rpc;
 
 use crate::api::context::Context;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext, known_outboxes};
-use crate::cluster::{Cluster, Feature};
+use crate::cluster::Cluster;
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use hqueue_protocol::generated::{TDelayedPut, TErrorCode};
+use hqueue_protocol::generated::TDelayedPut;
 use hqueue_protocol::rpc::{self, Method};
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle, Recurrence};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hqueue_protocol::JobId;
-use hqueue_protocol::generated::{TErrorCode, TExplanation};
+use hqueue_protocol::generated::TExplanation;
 use hqueue_protocol::rpc;
 use hqueue_protocol::text::trim;
 use hqueue_storage::delayed::Handle;

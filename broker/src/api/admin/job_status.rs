@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_protocol::generated::{TErrorCode, TJobStatus};
+use hqueue_protocol::generated::TJobStatus;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::{JobId, rpc};
 use hqueue_storage::delayed::Handle;

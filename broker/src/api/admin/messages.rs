@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::SubscriberRecord;
 use hqueue_protocol::generated::{
     TDeadLetterID, TErrorCode, TExplanation, TKeptLetter, TMessageID, TOffered, TRedriven, TResent,
 };
@@ -156,10 +155,7 @@ impl MessageAdmin {
         from: Option<MessageId>,
     ) -> Result<TRedriven, Refusal> {
         let (queue, subscriber) = (self.broker.registry.find(queue).await?, String::from_utf8_lossy(subscriber));
-        let record = match self.records.stored(&queue, &subscriber).await? {
-            Some(record) => record,
-            None => SubscriberRecord::from_consumer(self.records.require(&queue, &subscriber).await?),
-        };
+        let record = self.records.require(&queue, &subscriber).await?;
         match self.dead_letters.locate(context.origin, &queue).await? {
             Location::Absent => Ok(TRedriven::new(0, false, None, 0, None)),
             Location::Local(letters) => {

@@ -89,7 +89,7 @@ impl QueueAdmin {
         let (placement, exists) = (self.broker.router.placement(), self.broker.metadata.queue(name).await?.is_some());
         let (letters, mut selected, mut notices) = (dead_letter_queue(name), Vec::new(), Vec::new());
         for (name, mut record) in [(name, record.clone()), (&letters, record.for_dead_letters(record.created))] {
-            let found = self.leftovers.select(name, &mut record);
+            let found = self.leftovers.select(name, &mut record).await?;
             selected.extend((!found.is_empty()).then_some((name, record, found)));
         }
         match selected.first() {

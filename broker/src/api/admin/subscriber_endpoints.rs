@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hqueue_metadata::{
-    MAX_SIGNING_SECRETS, MetadataError, MetadataStore, SecretsRecord, SigningSecret, SubscriptionRecord, WebhookUrl, is_webhook,
+    MAX_SIGNING_SECRETS, MetadataError, MetadataStore, SecretsRecord, SigningSecret, SubscriberRecord, WebhookUrl, is_webhook,
     paths,
 };
 use hqueue_protocol::dial::split_tls;
@@ -30,7 +30,7 @@ impl SubscriberEndpoints {
         &self,
         queue: &str,
         name: &str,
-        record: &mut SubscriptionRecord,
+        record: &mut SubscriberRecord,
         addresses: Option<Vec<String>>,
         signing: Option<Vec<String>>,
         headers: Option<FixedHeaders>,
@@ -48,7 +48,7 @@ impl SubscriberEndpoints {
         &self,
         queue: &str,
         name: &str,
-        record: &mut SubscriptionRecord,
+        record: &mut SubscriberRecord,
         addresses: Option<Vec<String>>,
         signing: Option<Vec<String>>,
         headers: Option<FixedHeaders>,
@@ -65,7 +65,7 @@ impl SubscriberEndpoints {
     pub(super) fn resolve(
         &self,
         old: Option<&Secrets>,
-        record: &mut SubscriptionRecord,
+        record: &mut SubscriberRecord,
         addresses: Option<Vec<String>>,
         signing: Option<Vec<String>>,
         headers: Option<FixedHeaders>,

@@ -5,7 +5,7 @@ use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{Notifications, OPTION_NAMES, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, check_topics};
+use hqueue_metadata::{Notifications, OPTION_NAMES, SubscriberRecord, SubscriptionConfig, check_topics};
 use hqueue_protocol::generated::{TErrorCode, TSkippedMessages, TSubscriberChanges};
 use hqueue_protocol::rpc;
 
@@ -64,7 +64,7 @@ impl SubscriptionAdmin {
         let (queue, spec) = (self.broker.registry.find(&args.queue_name).await?, args.spec);
         let (name, from) = (check_name(&spec.name.unwrap_or_default())?, parse_position(spec.start_position.as_deref())?);
         limit::check_filter(spec.topics.as_deref())?;
-        let mut record = SubscriptionRecord {
+        let mut record = SubscriberRecord {
             topics: check_topics(spec.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
             partitions: check_partitions(&queue, spec.partitions)?,
             options: SubscriptionConfig::for_new_subscription(),
@@ -82,11 +82,9 @@ impl SubscriptionAdmin {
             return Err(already_exists(&queue, &name));
         }
         self.endpoints.prepare(queue.name.as_str(), &name, &mut record, spec.addresses, spec.secrets, headers).await?;
-        let record = if spec.from_consumer == Some(true) {
-            SubscriberRecord::from_consumer(record)
-        } else {
-            SubscriberRecord::from_operator(record)
-        };
+        if spec.from_consumer != Some(true) {
+            record.mark_chosen_by_operator();
+        }
         let added = self.positions.create_subscriber(&queue, &name, &record, |_| from).await;
         // On ZooKeeper, pruning lists the secrets of all subscribers. Any that an interrupted command has left go with the next change.
         if record.secrets.is_some() && added.is_err() {
@@ -206,7 +204,7 @@ impl SubscriptionAdmin {
         };
         let updated = self.records.update(&queue, name, change).await;
         let mut applied = Ok(());
-        if let Ok(SubscriptionRecord { addresses, .. }) = &updated {
+        if let Ok(SubscriberRecord { addresses, .. }) = &updated {
             if let Some(warning) = &skipped.warning {
                 tracing::warn!(queue = %queue.name, subscriber = name, "{warning}");
             }
@@ -321,7 +319,7 @@ mod tests {
 
     #[test]
     fn options_are_validated_together_with_those_that_keep_their_value() {
-        let mut record = SubscriptionRecord::default();
+        let mut record = SubscriberRecord::default();
         let mut set = |name: &str, value: &str| record.options.apply(&[(name.to_owned(), value.to_owned())].into());
         set("retry-max", "2s").unwrap();
         let error = set("retry-min", "3s").unwrap_err().to_string();

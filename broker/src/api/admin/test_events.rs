@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{SubscriptionRecord, is_webhook};
+use hqueue_metadata::{SubscriberRecord, is_webhook};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
@@ -87,7 +87,7 @@ impl TestEvents {
     }
 
     /// Reads the stored settings, so that a test follows a change that was just made through another broker.
-    async fn settings(&self, queue: &Queue, name: &str) -> Result<(SubscriptionRecord, Secrets), Refusal> {
+    async fn settings(&self, queue: &Queue, name: &str) -> Result<(SubscriberRecord, Secrets), Refusal> {
         let mut record = self.records.require(queue, name).await?;
         loop {
             if let Some(secrets) = self.endpoints.read(queue.name.as_str(), name, record.secrets).await? {
@@ -103,7 +103,7 @@ impl TestEvents {
     }
 }
 
-fn choose_url<'a>(record: &'a SubscriptionRecord, subscriber: &str, wanted: Option<&str>) -> Result<&'a str, Refusal> {
+fn choose_url<'a>(record: &'a SubscriberRecord, subscriber: &str, wanted: Option<&str>) -> Result<&'a str, Refusal> {
     let urls: Vec<&str> = record.addresses.iter().map(String::as_str).filter(|address| is_webhook(address)).collect();
     if urls.is_empty() {
         return Err(wrong_state(format!(

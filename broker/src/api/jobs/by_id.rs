@@ -13,7 +13,7 @@ use hqueue_security::Action;
 use hqueue_storage::delayed::{Cancellation, Handle};
 use tokio::time::sleep;
 
-use super::{feature_of, missing_subscriber, subscriber_name};
+use super::{missing_subscriber, subscriber_name};
 use crate::api::RequestContext;
 use crate::api::admin::job_status::JobStatuses;
 use crate::api::admin::place::{PEER_TIMEOUT, Place, wrong_state};

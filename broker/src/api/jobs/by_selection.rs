@@ -11,7 +11,7 @@ use hqueue_protocol::generated::{TChangedJobs, TJobSelector};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
-use super::{feature_of, missing_subscriber, subscriber_name};
+use super::{missing_subscriber, subscriber_name};
 use crate::api::RequestContext;
 use crate::api::admin::delayed_jobs::DelayedJobs;
 use crate::api::admin::selected_jobs::SelectedJobs;

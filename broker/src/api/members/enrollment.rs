@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hqueue_metadata::{Ordering, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, check_topics};
+use hqueue_metadata::{Ordering, SubscriberRecord, SubscriptionConfig, check_topics};
 use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::position::Position;
 
@@ -32,7 +32,7 @@ pub const ATTEMPTS: usize = 3;
 #[derive(Clone, Debug)]
 pub struct Wanted {
     pub name: String,
-    pub record: SubscriptionRecord,
+    pub record: SubscriberRecord,
     options: BTreeMap<String, String>,
     /// The process has been registered before.
     pub is_returning: bool,
@@ -58,7 +58,7 @@ impl Wanted {
             (start, partition_starts) = (Position::Earliest, BTreeMap::new());
         }
         limit::check_filter(request.topics.as_deref())?;
-        let mut record = SubscriptionRecord {
+        let mut record = SubscriberRecord {
             topics: check_topics(request.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
             partitions: check_partitions(queue, request.partitions)?,
             options: SubscriptionConfig::for_new_subscription(),
@@ -98,7 +98,7 @@ impl Wanted {
     fn topics_under(&self, stored: &SubscriberRecord) -> Vec<Vec<u8>> {
         let mut next = stored.clone();
         next.set_consumer_topics(if self.inherits_topics { &[] } else { &self.record.topics });
-        next.subscription.topics
+        next.topics
     }
 
     /// Whether the process can be a member of this subscriber, with what it has inherited.
@@ -219,7 +219,7 @@ impl Enrollment {
     }
 
     async fn create(&self, context: RequestContext, queue: &Queue, wanted: &Wanted) -> Result<Enrolled, Refusal> {
-        let mut record = SubscriberRecord::from_consumer(wanted.record.clone());
+        let mut record = wanted.record.clone();
         if wanted.runs_tasks && queue.name.dead_letter_of().is_none() {
             record.options.set("give-up-after", "ttl").map_err(Refusal::failed)?;
         }
@@ -231,7 +231,7 @@ impl Enrollment {
         }
         let _memory =
             self.positions.create_subscriber(queue, &wanted.name, &record, |partition| wanted.start_of(partition)).await?;
-        Ok(Enrolled { options: record.subscription.options, warnings: None })
+        Ok(Enrolled { options: record.options, warnings: None })
     }
 
     async fn join(

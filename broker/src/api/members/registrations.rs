@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{AddressRecord, EndpointRecord, PassedMessages, RegistrationWriter, TopicsRecord};
+use hqueue_metadata::{EndpointRecord, PassedMessages, RegistrationWriter, TopicsRecord};
 use hqueue_protocol::generated::{TErrorCode, TPrepared, TRegistered};
 use hqueue_protocol::rpc;
 use parking_lot::Mutex;
@@ -92,15 +92,13 @@ impl Registrations {
     /// Returns `None` if a command has got in between.
     async fn try_subscribe(&self, context: RequestContext, args: rpc::SubscribeArgs) -> Result<Option<TRegistered>, Refusal> {
         let (queue, request, id) = (self.broker.registry.find(&args.queue_name).await?, args.registration, fastrand::i64(1..));
-        let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
-        let mut endpoint = EndpointRecord::listening(address.clone(), request.accepts_stream == Some(true));
-        endpoint.connections_is_default = request.connections_is_default == Some(true);
+        let endpoint = EndpointRecord::from_registration(&request, id, None).map_err(Refusal::invalid)?;
         let mut wanted = Wanted::parse(&queue, request)?;
         let name = wanted.name.clone();
-        self.enrollment.records.check_endpoint(&address.address)?;
+        self.enrollment.records.check_endpoint(&endpoint.address)?;
         let found = self.enrollment.find(&queue, &mut wanted).await?;
         // A second registration of the same address comes from a restarted process.
-        for replaced in self.leases.remove_if(|r| r.belongs_to(&queue, &name) && r.address == address.address) {
+        for replaced in self.leases.remove_if(|r| r.belongs_to(&queue, &name) && r.address == endpoint.address) {
             replaced.remove_nodes().await;
         }
         let partitions = queue.partitions_or_all(&wanted.record.partitions);
@@ -120,13 +118,13 @@ impl Registrations {
             queue: queue.name.to_string(),
             queue_uid: queue.uid,
             subscriber: name.clone(),
-            writer: self.broker.metadata.endpoint_registration(
+            writer: self.broker.metadata.registration(
                 queue.name.as_str(),
                 &name,
                 &endpoint,
                 &TopicsRecord(wanted.member_topics()),
             ),
-            address: address.address,
+            address: endpoint.address,
             partitions: Mutex::new(partitions.clone()),
             wants_all: wanted.record.partitions.is_empty(),
         });

@@ -129,7 +129,7 @@ impl Bundler {
             PublishNamedMany::AT_OWNER
         };
         args.push(0);
-        let deliveries = call(&peer, method, args, replies.len()).await.unwrap_or_else(|error| vec![Err(error); replies.len()]);
+        let deliveries = call(&peer, method, args).await.unwrap_or_else(|error| vec![Err(error); replies.len()]);
         for (reply, delivery) in replies.into_iter().zip(deliveries) {
             // The receiver is gone only if the whole call was dropped.
             drop(reply.send(delivery));
@@ -143,7 +143,7 @@ pub(super) fn parcel_bytes(put: &DeferredPut) -> usize {
 }
 
 /// Both methods have the same result.
-async fn call(peer: &Peer, method: &'static str, args: Vec<u8>, requests: usize) -> Result<Vec<Delivery>, PeerError> {
+async fn call(peer: &Peer, method: &'static str, args: Vec<u8>) -> Result<Vec<Delivery>, PeerError> {
     let body = peer.call_encoded(method, args.into()).await?;
     let outcomes = PublishMany::decode_result(Protocol::Binary, &body).map_err(Refusal::failed)?.map_err(Refusal::from)?;
     let delivery = |TPublishOutcome { result, error, .. }| match result {

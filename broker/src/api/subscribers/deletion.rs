@@ -8,7 +8,6 @@ use crate::subscription::is_for_workers;
 /// The jobs that the deletion of a subscriber affects.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct DeletionPreview {
     /// The subscriber's backlog.
     pub unfinished: i64,

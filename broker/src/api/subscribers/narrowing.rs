@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
-use hqueue_metadata::SubscriptionRecord;
+use hqueue_metadata::SubscriberRecord;
 use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::{TFetch, TSkippedMessages};
 use tokio::time::{Instant, timeout};
@@ -42,7 +42,7 @@ fn leaves_out(filter: &[Vec<u8>], kept: &[Vec<u8>]) -> bool {
 
 impl Narrowing {
     /// The change that a process makes by asking for these topics. Returns `None` if the subscriber keeps all of its topics.
-    pub fn by_process(queue: &Queue, subscriber: &str, stored: &SubscriptionRecord, wanted: &[Vec<u8>]) -> Option<Self> {
+    pub fn by_process(queue: &Queue, subscriber: &str, stored: &SubscriberRecord, wanted: &[Vec<u8>]) -> Option<Self> {
         let retained = stored.retained_topics.as_ref().map(|topics| &topics.0);
         if wanted.is_empty() || wanted == stored.topics || retained.is_some_and(Vec::is_empty) {
             return None;
@@ -52,7 +52,7 @@ impl Narrowing {
     }
 
     /// The change that an operator makes. Returns `None` if every message that is selected now still is.
-    pub fn by_operator(queue: &Queue, subscriber: &str, old: &SubscriptionRecord, new: &SubscriptionRecord) -> Option<Self> {
+    pub fn by_operator(queue: &Queue, subscriber: &str, old: &SubscriberRecord, new: &SubscriberRecord) -> Option<Self> {
         let after = queue.filter(new.topics.clone(), new.options.filter.clone());
         let keeps = |topics: &[Vec<u8>]| after.includes(&queue.filter(topics.to_vec(), old.options.filter.clone()));
         let keeps_all = keeps(&old.topics) && old.retained_topics.as_ref().is_none_or(|retained| keeps(&retained.0));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{Claim, Node, Observed, claim};
-use hqueue_metadata::{GiveUpAfter, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, paths};
+use hqueue_metadata::{GiveUpAfter, SubscriberRecord, SubscriptionConfig, paths};
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard, oneshot};
@@ -227,16 +227,16 @@ impl SubscriberRecords {
     }
 
     /// Reads the record. Without one, a subscriber has the defaults and reads the partitions where it has a checkpoint.
-    pub async fn find(&self, queue: &Queue, name: &str) -> Result<Option<SubscriptionRecord>, Refusal> {
+    pub async fn find(&self, queue: &Queue, name: &str) -> Result<Option<SubscriberRecord>, Refusal> {
         if let Some(record) = self.stored(queue, name).await? {
-            return Ok(Some(record.subscription));
+            return Ok(Some(record));
         }
         let read =
             |p| async move { self.broker.metadata.coordinator().get(&paths::checkpoint(queue.name.as_str(), p, name)).await };
         let nodes: Vec<_> = stream::iter(0..queue.partitions()).map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
         let found: Vec<i16> = (0..queue.partitions()).zip(&nodes).filter(|(_, node)| node.is_some()).map(|(p, _)| p).collect();
         let partitions = if found.len() == nodes.len() { Vec::new() } else { found.clone() };
-        Ok((!found.is_empty()).then(|| SubscriptionRecord { partitions, ..Default::default() }))
+        Ok((!found.is_empty()).then(|| SubscriberRecord { partitions, ..Default::default() }))
     }
 
     /// Whether an endpoint is registered in any partition.
@@ -248,7 +248,7 @@ impl SubscriberRecords {
         Ok(lists.iter().flatten().flatten().any(|child| paths::address_suffix(child).is_some()))
     }
 
-    pub async fn require(&self, queue: &Queue, name: &str) -> Result<SubscriptionRecord, Refusal> {
+    pub async fn require(&self, queue: &Queue, name: &str) -> Result<SubscriberRecord, Refusal> {
         self.find(queue, name).await?.ok_or_else(|| Refusal::no_subscriber(queue.name.as_str(), name))
     }
 
@@ -277,17 +277,17 @@ impl SubscriberRecords {
         queue: &Queue,
         name: &str,
         change: impl Fn(&mut SubscriberRecord) -> Result<(), Refusal>,
-    ) -> Result<SubscriptionRecord, Refusal> {
+    ) -> Result<SubscriberRecord, Refusal> {
         let path = record_path(queue, name)?;
         loop {
             if let Some(updated) = self.broker.metadata.update(&path, &change).await? {
-                return Ok(updated.record.subscription);
+                return Ok(updated.record);
             }
-            let implied = SubscriberRecord::from_consumer(self.require(queue, name).await?);
+            let implied = self.require(queue, name).await?;
             let mut record = implied.clone();
             change(&mut record)?;
             if record == implied || self.broker.metadata.create(&path, &record).await? {
-                return Ok(record.subscription);
+                return Ok(record);
             }
         }
     }

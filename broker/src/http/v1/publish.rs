@@ -49,7 +49,7 @@ async fn publish(
     let (context, producer) = (client.caller.authorize_put(queue)?, backend.api.producer());
     let rejected = |_: &Problem| producer.count_rejected(context, queue);
     let body = backend.bodies.read(context.tenant(queue), body, MAX_REQUEST_BYTES).await.inspect_err(rejected)?;
-    let trace = json_trace(&client, &headers, &body.bytes);
+    let trace = json_trace(&headers, &body.bytes);
     let request = PublishRequest::parse(&body.bytes, backend.max_message_bytes, trace).inspect_err(rejected)?;
     // The reservation now covers the batch, until it is durable.
     drop(body.bytes);
@@ -60,7 +60,7 @@ async fn publish(
 }
 
 /// Leaves room for the stored form of small messages, which is larger than their JSON.
-pub(super) fn json_trace<'a>(client: &Client, headers: &'a HeaderMap, body: &[u8]) -> TraceContext<'a> {
+pub(super) fn json_trace<'a>(headers: &'a HeaderMap, body: &[u8]) -> TraceContext<'a> {
     TraceContext::of(headers, body.len(), MAX_BATCH_BYTES.saturating_sub(2 * body.len()))
 }
 

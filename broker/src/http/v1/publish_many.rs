@@ -43,7 +43,7 @@ async fn publish_many(
     let (context, producer) = (client.caller.authorize_put(queue)?, backend.api.producer());
     let rejected = |_: &Problem| producer.count_rejected(context, queue);
     let body = backend.bodies.read(context.tenant(queue), body, MAX_REQUEST_BYTES).await.inspect_err(rejected)?;
-    let trace = json_trace(&client, &headers, &body.bytes);
+    let trace = json_trace(&headers, &body.bytes);
     let parts = parse(&body.bytes, &headers, backend.max_message_bytes, trace).inspect_err(rejected)?;
     // The reservation now covers the batches, until they are durable.
     drop(body.bytes);

@@ -2,8 +2,6 @@
 
 use axum::http::HeaderMap;
 
-use super::extract::Client;
-
 const MAX_STATE_BYTES: usize = 512;
 /// What a stored header takes besides its value.
 const HEADER_OVERHEAD: usize = 24;

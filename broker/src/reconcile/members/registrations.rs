@@ -209,13 +209,12 @@ async fn confirm(
 }
 
 fn endpoint(node: &Node, options: &SubscriptionConfig) -> Result<EndpointSpec, String> {
-    let endpoint = EndpointRecord::from_payload(&node.payload)?;
-    let connections = endpoint.connections(options);
-    let EndpointRecord { address: record, stream, attached, .. } = endpoint;
+    let record = EndpointRecord::from_payload(&node.payload)?;
+    let connections = record.connections(options);
     let mut spec = EndpointSpec::fixed(record.address.clone());
-    match attached {
-        Some(consumer) => spec = EndpointSpec::attached(&consumer, 0),
-        None if stream => spec.reach = Reach::Stream,
+    match &record.attached {
+        Some(consumer) => spec = EndpointSpec::attached(consumer, 0),
+        None if record.stream => spec.reach = Reach::Stream,
         None => {}
     }
     spec.registration = record.registration.or(node.owner_session).unwrap_or_default();

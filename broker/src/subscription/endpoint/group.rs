@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use hqueue_delivery::{AttemptLimit, Event, Reply, TopicId, Wanted};
-use hqueue_metadata::SubscriptionOptions;
+use hqueue_metadata::SubscriptionConfig;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -57,7 +57,7 @@ struct Inner {
 }
 
 impl EndpointGroup {
-    pub fn new(options: &SubscriptionOptions, reporter: Arc<Reporter>) -> Self {
+    pub fn new(options: &SubscriptionConfig, reporter: Arc<Reporter>) -> Self {
         Self {
             shares: Arc::default(),
             reporter,

@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use hqueue_metadata::SubscriptionOptions;
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
@@ -73,11 +73,11 @@ pub struct Health {
 }
 
 impl Health {
-    pub fn new(options: &SubscriptionOptions, policy: HealthPolicy) -> Self {
+    pub fn new(options: &SubscriptionConfig, policy: HealthPolicy) -> Self {
         Self { retry: (options.retry_min, options.retry_max), policy, ..Self::default() }
     }
 
-    pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
+    pub const fn reconfigure(&mut self, options: &SubscriptionConfig) {
         self.retry = (options.retry_min, options.retry_max);
     }
 

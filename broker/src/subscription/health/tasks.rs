@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use hqueue_delivery::{Grounds, Suspicion, TopicId, has_task_outages};
-use hqueue_metadata::SubscriptionOptions;
+use hqueue_metadata::SubscriptionConfig;
 use tokio::time::Instant;
 
 use super::streak::{Evidence, FailureStreak, Place, TaskEvidence};
@@ -95,13 +95,13 @@ impl TaskHealth {
 }
 
 impl TaskHealths {
-    pub fn new(options: &SubscriptionOptions) -> Self {
+    pub fn new(options: &SubscriptionConfig) -> Self {
         let mut tasks = Self::default();
         tasks.reconfigure(options);
         tasks
     }
 
-    pub fn reconfigure(&mut self, options: &SubscriptionOptions) {
+    pub fn reconfigure(&mut self, options: &SubscriptionConfig) {
         self.limit = options.max_dead_in_a_row;
         self.is_enabled = has_task_outages(options);
     }

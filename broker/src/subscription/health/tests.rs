@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use hqueue_delivery::{AttemptLimit, FailureOrigin, Reply, Suspicion};
-use hqueue_metadata::SubscriptionOptions;
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         Self {
-            health: Health::new(&SubscriptionOptions::default(), HealthPolicy::LISTENER),
+            health: Health::new(&SubscriptionConfig::default(), HealthPolicy::LISTENER),
             streak: FailureStreak::new(2),
             now: Instant::now(),
             losses: 0,
@@ -32,7 +32,7 @@ impl Fixture {
     }
 
     fn worker() -> Self {
-        Self { health: Health::new(&SubscriptionOptions::default(), HealthPolicy::WORKER), ..Self::new() }
+        Self { health: Health::new(&SubscriptionConfig::default(), HealthPolicy::WORKER), ..Self::new() }
     }
 
     fn tick(&mut self) -> Instant {

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use hqueue_delivery::{AttemptLimit, Failure, FailureOrigin, Reply, Suspicion};
-use hqueue_metadata::SubscriptionOptions;
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
@@ -92,7 +92,7 @@ fn verdict(situation: &str, outcome: &Outcome) -> String {
     let failed = Instant::now();
     let [succeeded, began, overtook, ended] = [1, 2, 3, 4].map(|steps| failed + STEP * steps);
     let policy = if has("worker") { HealthPolicy::WORKER } else { HealthPolicy::LISTENER };
-    let mut health = Health::new(&SubscriptionOptions::default(), policy);
+    let mut health = Health::new(&SubscriptionConfig::default(), policy);
     let mut task = TaskHealth::default();
     if has("substitute") {
         let earlier = Trial { started: failed, is_probe: false };

@@ -25,8 +25,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hqueue_metadata::{
-    Checkpoint, Connections, MetadataStore, OnPoison, Ordering as MessageOrder, Progress, SubscriptionOptions,
-    SubscriptionRecord, paths,
+    Checkpoint, Connections, MetadataStore, OnPoison, Ordering as MessageOrder, Progress, SubscriberRecord, SubscriptionConfig,
+    paths,
 };
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
@@ -74,7 +74,7 @@ struct Broker {
 struct Simulation {
     world: Arc<World>,
     store: MemoryStore,
-    options: SubscriptionOptions,
+    options: SubscriptionConfig,
     connections: Option<Connections>,
     give_up_after: &'static str,
     partitions: i16,
@@ -91,7 +91,7 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn new(seed: u64, options: SubscriptionOptions, calm: bool) -> Self {
+    fn new(seed: u64, options: SubscriptionConfig, calm: bool) -> Self {
         fastrand::seed(seed);
         let world = Arc::new(World::new(seed, options.ordering, calm, options.call_timeout));
         let store = MemoryStore::new(Arc::new(Ticks(Arc::clone(&world))));
@@ -204,9 +204,9 @@ impl Simulation {
         self.restart().await;
     }
 
-    fn record(&self) -> SubscriptionRecord {
-        let mut record = SubscriptionRecord::default();
-        record.options.base = self.options.clone();
+    fn record(&self) -> SubscriberRecord {
+        let mut record = SubscriberRecord::default();
+        record.options = self.options.clone();
         record.options.connections = self.connections;
         record.options.set("give-up-after", self.give_up_after).unwrap();
         record
@@ -216,7 +216,7 @@ impl Simulation {
         (0..self.instances).map(|n| (EndpointSpec { registration, ..EndpointSpec::fixed(n.to_string()) }, None)).collect()
     }
 
-    fn set_options(&mut self, options: SubscriptionOptions) {
+    fn set_options(&mut self, options: SubscriptionConfig) {
         self.options = options;
         self.broker().subscription.set_options(&self.record().options);
     }
@@ -356,8 +356,8 @@ fn any_fate(random: &mut fastrand::Rng) -> Fate {
     }
 }
 
-fn any_options(random: &mut fastrand::Rng) -> SubscriptionOptions {
-    SubscriptionOptions {
+fn any_options(random: &mut fastrand::Rng) -> SubscriptionConfig {
+    SubscriptionConfig {
         calls: random.u32(1..5),
         max_span: random.u32(5..200),
         retry_min: Duration::from_millis(random.u64(10..2000)),
@@ -370,7 +370,7 @@ fn any_options(random: &mut fastrand::Rng) -> SubscriptionOptions {
         linger: Duration::from_millis(if random.bool() { 0 } else { random.u64(1..3000) }),
         rate_messages: if random.u8(0..4) == 0 { random.u32(5..100) } else { 0 },
         on_poison: if random.u8(0..5) == 0 { OnPoison::Block } else { OnPoison::DeadLetter },
-        ..SubscriptionOptions::default()
+        ..SubscriptionConfig::default()
     }
 }
 
@@ -378,7 +378,7 @@ fn any_options(random: &mut fastrand::Rng) -> SubscriptionOptions {
 async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut asking = fastrand::Rng::with_seed(seed);
-    let options = SubscriptionOptions { ordering, ..any_options(&mut random) };
+    let options = SubscriptionConfig { ordering, ..any_options(&mut random) };
     let blocks = options.on_poison == OnPoison::Block;
     let mut simulation = Simulation::new(seed, options.clone(), false);
     simulation.connections = [None, Some(Connections::Auto), Some(Connections::Fixed(3))][random.usize(0..3)];
@@ -417,7 +417,7 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
             9 | 10 => {
                 let other = any_options(&mut random);
                 // Whether poison blocks decides what is right at the end.
-                simulation.set_options(SubscriptionOptions { on_poison: options.on_poison, ordering: options.ordering, ..other });
+                simulation.set_options(SubscriptionConfig { on_poison: options.on_poison, ordering: options.ordering, ..other });
             }
             11 => {
                 // The consumer registers again, while calls to its old registration are in flight.

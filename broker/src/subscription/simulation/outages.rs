@@ -3,7 +3,7 @@
 use super::*;
 
 async fn start(ordering: MessageOrder, instances: usize, has_proxy: bool) -> Simulation {
-    let options = SubscriptionOptions { ordering, max_span: 1_000_000, ..SubscriptionOptions::default() };
+    let options = SubscriptionConfig { ordering, max_span: 1_000_000, ..SubscriptionConfig::default() };
     let mut simulation = Simulation { instances, partitions: 4, keys: 40, ..Simulation::new(1, options, true) };
     simulation.world.lock().has_proxy = has_proxy;
     simulation.restart().await;
@@ -123,7 +123,7 @@ fn a_success_wakes_the_messages_that_wait_for_the_endpoint() {
 #[test]
 fn poison_in_every_partition_is_dead_lettered_despite_the_guard() {
     on_own_clock(async {
-        let mut simulation = Simulation { partitions: 32, ..Simulation::new(1, SubscriptionOptions::default(), true) };
+        let mut simulation = Simulation { partitions: 32, ..Simulation::new(1, SubscriptionConfig::default(), true) };
         simulation.restart().await;
         for partition in 0..32 {
             simulation.put(partition, &[Fate::Poison(Misbehavior::MinusOne), Fate::Good]);

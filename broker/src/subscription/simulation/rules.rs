@@ -9,7 +9,7 @@ const OVERTAKING: [MessageOrder; 2] = [MessageOrder::Key, MessageOrder::None];
 
 /// A webhook that gets one message per request. Every message has its own key.
 async fn webhook(ordering: MessageOrder, max_attempts: u32) -> Simulation {
-    let options = SubscriptionOptions { ordering, max_attempts, batch_messages: 1, max_span: 1_000_000, ..Default::default() };
+    let options = SubscriptionConfig { ordering, max_attempts, batch_messages: 1, max_span: 1_000_000, ..Default::default() };
     let mut simulation = Simulation { keys: usize::MAX, ..Simulation::new(1, options, true) };
     simulation.world.lock().has_proxy = true;
     simulation.restart().await;

@@ -5,7 +5,7 @@ use tokio::sync::Semaphore;
 use super::*;
 
 async fn start(ordering: MessageOrder, partitions: i16, threads: usize, handler_ms: u64, backlog: usize) -> Simulation {
-    let options = SubscriptionOptions { ordering, ..SubscriptionOptions::default() };
+    let options = SubscriptionConfig { ordering, ..SubscriptionConfig::default() };
     let mut simulation = Simulation { partitions, keys: 1000, ..Simulation::new(1, options, true) };
     simulation.world.lock().threads = Arc::new(Semaphore::new(threads));
     simulation.world.lock().time_per_message = Some(Duration::from_millis(handler_ms));
@@ -75,7 +75,7 @@ fn a_small_budget_limits_connections_and_runs_but_delivers_everything() {
     // No budget at all, and one for four extra connections.
     for (bytes, most) in [(2048, 1), (512 << 10, 5)] {
         on_own_clock(async {
-            let options = SubscriptionOptions { ordering: MessageOrder::Key, ..SubscriptionOptions::default() };
+            let options = SubscriptionConfig { ordering: MessageOrder::Key, ..SubscriptionConfig::default() };
             let budget = DeliveryBudget::new(bytes);
             let mut simulation = Simulation { partitions: 8, keys: 100, budget, ..Simulation::new(1, options, true) };
             simulation.world.lock().time_per_message = Some(Duration::from_millis(50));

@@ -31,7 +31,7 @@ fn run_schedules(first: u64, many: u64) {
 
 /// A day of trouble with everything as it is without options. Returns letters, calls with messages and empty ones.
 async fn day(trouble: ConsumerTrouble, ordering: MessageOrder) -> (usize, u64, u64) {
-    let mut options = SubscriptionOptions { ordering, ..SubscriptionOptions::default() };
+    let mut options = SubscriptionConfig { ordering, ..SubscriptionConfig::default() };
     if ordering == MessageOrder::Key {
         // Tracking 2,000 separate messages for a day is slow in a debug build.
         options.max_span = 100;
@@ -94,7 +94,7 @@ fn a_day_of_failures_dead_letters_ten() {
 #[test]
 fn a_commit_writes_its_own_checkpoint() {
     on_own_clock(async {
-        let mut simulation = Simulation::new(5, SubscriptionOptions::default(), true);
+        let mut simulation = Simulation::new(5, SubscriptionConfig::default(), true);
         simulation.restart().await;
         simulation.broker().subscription.set_paused(true);
         let partitions = [0, 1];
@@ -124,7 +124,7 @@ fn a_commit_writes_its_own_checkpoint() {
 #[test]
 fn a_checkpoint_that_passes_a_message_is_found_out() {
     on_own_clock(async {
-        let mut simulation = Simulation::new(3, SubscriptionOptions::default(), true);
+        let mut simulation = Simulation::new(3, SubscriptionConfig::default(), true);
         simulation.restart().await;
         simulation.world.lock().trouble = ConsumerTrouble::Down;
         simulation.put(0, &[Fate::Good; 10]);
@@ -139,7 +139,7 @@ fn a_checkpoint_that_passes_a_message_is_found_out() {
 fn after_all_endpoints_were_down_either_one_can_take_over() {
     for returning in 0..2 {
         on_own_clock(async {
-            let mut simulation = Simulation { instances: 2, ..Simulation::new(1, SubscriptionOptions::default(), true) };
+            let mut simulation = Simulation { instances: 2, ..Simulation::new(1, SubscriptionConfig::default(), true) };
             simulation.world.lock().trouble = ConsumerTrouble::Down;
             simulation.restart().await;
             simulation.put(0, &[Fate::Good; 5]);

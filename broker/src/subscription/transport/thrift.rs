@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_metadata::SubscriptionOptions;
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::dial::{Dialer, split_tls};
 use hqueue_protocol::endpoint::{CallError, EndpointCaller, EndpointMemory, EndpointOptions};
 use hqueue_protocol::tls::WriteProgress;
@@ -22,7 +22,7 @@ pub struct ThriftServer {
 }
 
 impl ThriftServer {
-    pub fn new(spec: &EndpointSpec, dialer: Dialer, options: &SubscriptionOptions) -> Self {
+    pub fn new(spec: &EndpointSpec, dialer: Dialer, options: &SubscriptionConfig) -> Self {
         let options = EndpointOptions {
             address: spec.address.clone(),
             transport: spec.transport.known().or(options.transport.known()),

@@ -142,7 +142,7 @@ fn awaken(
         endpoints: context.endpoint_ids.lock().clone(),
         seed: fastrand::u64(..),
     };
-    let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());
+    let mut delivery = Delivery::new(&context.options(), start, Instant::now());
     if let interval @ Some(_) = context.options().key_interval() {
         delivery.handle(Event::KeyInterval(interval), Instant::now());
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hqueue_delivery::{EndpointIds, Parallelism, Roster, TopicId};
-use hqueue_metadata::{SubscriptionConfig, SubscriptionOptions};
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::QueueStore;
 use parking_lot::Mutex;
@@ -63,12 +63,6 @@ pub struct WorkerContext {
 impl WorkerContext {
     pub fn options(&self) -> Arc<SubscriptionConfig> {
         self.dispatcher.context.options()
-    }
-
-    /// The options as the state machine takes them, where unlimited calls are a number.
-    pub(super) fn delivery_options(&self) -> SubscriptionOptions {
-        let options = self.options();
-        SubscriptionOptions { calls: options.call_limit().unwrap_or(u32::MAX), ..options.base.clone() }
     }
 
     pub fn parallelism(&self) -> Parallelism {

@@ -247,7 +247,7 @@ impl SubscriptionWorker {
     /// Applies the subscription's current options. A new ordering waits for this partition's calls in flight.
     pub fn reconfigure(self: &Arc<Self>, former: Ordering, former_parallelism: Parallelism) {
         let parallelism = self.context.parallelism();
-        let options = self.context.delivery_options();
+        let options = self.context.options();
         self.update(|state| {
             if options.ordering != former || parallelism.regroups(former_parallelism) {
                 state.reading.restart();

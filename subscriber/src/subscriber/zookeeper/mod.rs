@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use hqueue_coordination::{CoordinationError, Ended, Watched};
 use hqueue_metadata::{
-    AddressRecord, EndpointRecord, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriptionRecord, TopicsRecord,
-    paths,
+    EndpointRecord, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriberRecord, TopicsRecord, paths,
 };
 use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::client::{ClientError, RpcClient};
@@ -78,18 +77,19 @@ impl SubscriberZooKeeper {
         connections: Option<u16>,
     ) -> Self {
         let registration = fastrand::i64(1..);
-        let record = AddressRecord {
+        let endpoint = EndpointRecord {
             address: address.clone(),
             transport: Some("framed".to_owned()),
             protocol: Some("binary".to_owned()),
             registration: Some(registration),
             connections: connections.map(hqueue_metadata::Connections::Fixed),
-            ..AddressRecord::default()
+            stream: true,
+            connections_is_default: request.connections_is_default == Some(true),
+            ..EndpointRecord::default()
         };
-        let (queue, mut endpoint) = (monitor.queue.clone(), EndpointRecord::listening(record, true));
-        endpoint.connections_is_default = request.connections_is_default == Some(true);
+        let queue = monitor.queue.clone();
         Self {
-            writer: cluster.store().endpoint_registration(&queue, &subscription.name, &endpoint, &TopicsRecord(Vec::new())),
+            writer: cluster.store().registration(&queue, &subscription.name, &endpoint, &TopicsRecord(Vec::new())),
             wants_all: false,
             endpoint,
             request,
@@ -246,7 +246,7 @@ impl SubscriberZooKeeper {
 
     fn check_options(&self, options: &[u8]) -> Result<(), Error> {
         // Brokers report a record that cannot be read.
-        let fixed = SubscriptionRecord::from_payload(options).unwrap_or_default().addresses;
+        let fixed = SubscriberRecord::from_payload(options).unwrap_or_default().addresses;
         if fixed.is_empty() {
             return Ok(());
         }

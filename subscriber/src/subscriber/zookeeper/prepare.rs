@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, SubscriptionRecord, TopicsRecord, paths};
+use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, SubscriberRecord, TopicsRecord, paths};
 use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::generated::{TErrorCode, TPrepared};
 use hqueue_protocol::position::Position;
@@ -41,7 +41,7 @@ impl SubscriberZooKeeper {
             prepared => prepared?,
         };
         let (topics, named) = (TopicsRecord(prepared.topics.unwrap_or_default()), prepared.partitions.unwrap_or_default());
-        self.writer = store.endpoint_registration(queue, &wanted.name, &self.endpoint, &topics);
+        self.writer = store.registration(queue, &wanted.name, &self.endpoint, &topics);
         (self.wants_all, self.partitions, self.request.queue_i_d) = (named.is_empty(), or_all(named), prepared.queue_i_d);
         self.monitor.warn(&prepared.warnings.unwrap_or_default());
         Ok(())
@@ -68,7 +68,7 @@ async fn prepare_directly(
     match Admin::new(client.clone()).add_own_subscriber(queue, &spec, None).await {
         Err(error) if error.code() == Some(ErrorCode::Exists) => {
             create_checkpoints(store, queue, wanted, &partitions).await?;
-            let extend = |record: &mut SubscriptionRecord| {
+            let extend = |record: &mut SubscriberRecord| {
                 if record.addresses.is_empty() && wanted.partitions.is_empty() {
                     // Includes partitions that are added later.
                     record.partitions.clear();
@@ -97,7 +97,7 @@ fn start_of(wanted: &Subscription, partition: i16) -> Position {
 /// left to the broker: recreating it here would skip the backlog.
 async fn create_checkpoints(store: &MetadataStore, queue: &str, wanted: &Subscription, partitions: &[i16]) -> Result<(), Error> {
     let existing = match store.subscription(queue, &wanted.name).await {
-        Err(MetadataError::Unreadable { .. }) => Some(SubscriptionRecord::default()),
+        Err(MetadataError::Unreadable { .. }) => Some(SubscriberRecord::default()),
         other => other?,
     };
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX);

@@ -259,14 +259,14 @@ impl Definitions<'_> {
         name: &str,
         settings: Settings,
     ) -> Result<SubscriberPlan, PlanError> {
-        let SubscriptionAdmin { broker, records, endpoints, .. } = self.subscriptions;
+        let SubscriptionAdmin { records, endpoints, .. } = self.subscriptions;
         check_name(name.as_bytes())?;
         let mut stored = None;
         if let Some(queue) = queue {
             stored = self.subscriber(queue.name.as_str(), name).await?;
             // A subscriber that was registered by writing znodes has a backlog, but no record.
             if stored.is_none() && records.is_registered(queue, name).await? {
-                let implied = records.find(queue, name).await?.map(SubscriberRecord::from_consumer);
+                let implied = records.find(queue, name).await?;
                 stored = implied.map(|record| Subscriber::new(record, Some(Default::default())));
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_json::definition::{Difference, MASK, Settings};
-use hqueue_metadata::{OPTIONS, OnPoison, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, check_topics};
+use hqueue_metadata::{OPTIONS, OnPoison, SubscriberRecord, SubscriptionConfig, check_topics};
 use hqueue_protocol::generated::{TFilter, TSubscriberChanges, TSubscriberSpec};
 use hqueue_protocol::text::trim;
 use hqueue_protocol::values;
@@ -25,7 +25,7 @@ use crate::webhook::{FixedHeaders, HEADERS_OPTION, Secrets};
 /// What is stored about a subscriber.
 #[derive(Clone)]
 pub(super) struct Subscriber {
-    record: SubscriptionRecord,
+    record: SubscriberRecord,
     /// `None` if they are lost.
     secrets: Option<Secrets>,
     /// Its consumers have chosen its topics and partitions, and may choose others.
@@ -42,11 +42,11 @@ impl Subscriber {
         }
         let reads_all = |record: &SubscriberRecord| record.topics.is_empty() && record.partitions.is_empty();
         let is_from_consumer = reads_all(&chosen) && !reads_all(&stored);
-        Self { record: if is_from_consumer { stored.subscription } else { chosen.subscription }, secrets, is_from_consumer }
+        Self { record: if is_from_consumer { stored } else { chosen }, secrets, is_from_consumer }
     }
 
     pub(super) fn with_defaults() -> Self {
-        let record = SubscriptionRecord { options: SubscriptionConfig::for_new_subscription(), ..Default::default() };
+        let record = SubscriberRecord { options: SubscriptionConfig::for_new_subscription(), ..Default::default() };
         Self { record, secrets: Some(Secrets::default()), is_from_consumer: false }
     }
 

@@ -15,7 +15,6 @@ use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
-use hqueue_protocol::stored::StoredMessage;
 use hqueue_protocol::stored::StoredSlice;
 use thrift::protocol::{TBinaryInputProtocol, TSerializable};
 use tokio::sync::Semaphore;

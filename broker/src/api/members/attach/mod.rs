@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::Topic;
-use hqueue_metadata::{AddressRecord, EndpointRecord, MetadataStore, TopicsRecord};
+use hqueue_metadata::{EndpointRecord, MetadataStore, TopicsRecord};
 use hqueue_protocol::generated::{TAttached, TRegistration};
 use hqueue_protocol::rpc;
 use hqueue_protocol::server::{Hurry, Session};
@@ -91,7 +91,7 @@ impl Attachments {
         hurry: &Hurry,
         mut args: rpc::AttachArgs,
     ) -> Result<Option<TAttached>, Refusal> {
-        let AttachContext { metadata, registry, placement, scope, .. } = &*self.context;
+        let AttachContext { metadata, registry, scope, .. } = &*self.context;
         let lease = Lease::new(&**metadata.coordinator());
         let metadata_session = lease.session().ok_or_else(|| Refusal::no_session(lease.cut_off()))?;
         let (queue, id) = (registry.find(&args.queue_name).await?, fastrand::i64(1..));
@@ -109,10 +109,9 @@ impl Attachments {
             protocol: None,
             ..args.registration.clone()
         };
-        let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
-        let mut endpoint = EndpointRecord::attached(address, &args.consumer_id).map_err(Refusal::invalid)?;
+        let mut endpoint = EndpointRecord::from_registration(&request, id, Some(&args.consumer_id)).map_err(Refusal::invalid)?;
         let has_own_slots = link.worker().is_some_and(Worker::has_own_slots);
-        endpoint.connections_is_default = request.connections_is_default == Some(true) && !has_own_slots;
+        endpoint.connections_is_default &= !has_own_slots;
         let mut wanted = Wanted::parse(&queue, request)?;
         let mut found = unless_gone(hurry, self.enrollment.find(&queue, &mut wanted)).await?;
         let mut share = Share::new(Arc::clone(&queue), wanted.record.partitions.clone());
@@ -138,7 +137,7 @@ impl Attachments {
             ConsumerName { queue: queue.name.to_string(), subscriber: wanted.name.clone(), consumer: args.consumer_id.clone() };
         let attachment = Attachment {
             context: Arc::clone(&self.context),
-            writer: metadata.endpoint_registration(&name.queue, &name.subscriber, &endpoint, &topics),
+            writer: metadata.registration(&name.queue, &name.subscriber, &endpoint, &topics),
             link: Arc::new(link),
             authorize: Box::new(move || caller.check(&args)),
             endpoint,

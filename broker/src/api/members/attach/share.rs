@@ -57,7 +57,7 @@ impl Share {
         names
             .into_iter()
             .filter_map(|name| Some(live.get(name)?.address.clone()))
-            .filter(|address| cluster.peers.trust.may_name(address))
+            .filter(|address| !cluster.peers.trust.doubts(address))
             .collect()
     }
 }

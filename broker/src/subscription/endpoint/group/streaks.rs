@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use hqueue_delivery::{AttemptLimit, Event, FailureCause, ReportedLetter, TopicId, Verdict, judge};
-use hqueue_metadata::{Progress, SubscriptionConfig, SubscriptionOptions};
+use hqueue_metadata::{Progress, SubscriptionConfig};
 use parking_lot::MutexGuard;
 use tokio::time::Instant;
 
@@ -14,7 +14,7 @@ use crate::subscription::report::Reporter;
 use crate::subscription::transport::Reach;
 
 impl EndpointGroup {
-    pub fn reconfigure(&self, options: &SubscriptionOptions) {
+    pub fn reconfigure(&self, options: &SubscriptionConfig) {
         let mut inner = self.inner.lock();
         inner.limit = AttemptLimit::of_subscriber(options.max_attempts);
         inner.tasks.reconfigure(options);

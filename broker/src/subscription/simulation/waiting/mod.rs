@@ -80,13 +80,13 @@ struct Scenario {
 impl Scenario {
     /// `prepare` may change the simulation before its first broker starts.
     async fn start(seed: u64, ordering: MessageOrder, prepare: impl FnOnce(&mut Simulation)) -> Self {
-        let options = SubscriptionOptions {
+        let options = SubscriptionConfig {
             ordering,
             max_span: 1_000_000,
             max_attempts: 100,
             retry_min: Duration::from_secs(2),
             retry_max: Duration::from_secs(8),
-            ..SubscriptionOptions::default()
+            ..SubscriptionConfig::default()
         };
         let jobs = SharedJobs::new(ordering);
         let mut simulation = Simulation {
@@ -145,7 +145,7 @@ impl Scenario {
             }
             Step::SetOrdering(ordering) => {
                 self.change(|jobs| jobs.set_ordering(ordering));
-                self.simulation.set_options(SubscriptionOptions { ordering, ..self.simulation.options.clone() });
+                self.simulation.set_options(SubscriptionConfig { ordering, ..self.simulation.options.clone() });
             }
             Step::Sweep => self.sweep(true).await,
         }

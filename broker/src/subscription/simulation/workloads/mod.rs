@@ -60,14 +60,14 @@ async fn start_with(
     seed: u64,
     budget: &Arc<DeliveryBudget>,
 ) -> (Simulation, Receiver) {
-    let options = SubscriptionOptions {
+    let options = SubscriptionConfig {
         ordering,
         call_timeout: Duration::from_millis(workload.timeout_ms),
         window_bytes: workload.window_bytes,
         batch_bytes: workload.window_bytes / 32,
         max_span: 1_000_000,
         max_attempts: 1000,
-        ..SubscriptionOptions::default()
+        ..SubscriptionConfig::default()
     };
     let receiver = Receiver::new(workload);
     let mut simulation = Simulation {
