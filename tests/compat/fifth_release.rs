@@ -159,7 +159,7 @@ fn assert_job_is_kept_for_its_worker(opened: &Opened<'_>) {
 }
 
 /// Accepts the next pushes, and returns their values.
-fn consume(worker: &mut Stream) -> Vec<String> {
+pub(crate) fn consume(worker: &mut Stream) -> Vec<String> {
     let mut values = Vec::new();
     for push in worker.pushes() {
         worker.answer(&push);

@@ -1,5 +1,6 @@
 //! The data that releases have stored still opens. See `README.md` in this directory.
 
+mod eighth_release;
 mod fifth_release;
 mod fourth_release;
 mod named_puts;

@@ -10,7 +10,7 @@ use hqueue_tests::{Broker, Hand, Meeting, Setup, run};
 use serde_json::{Value, json};
 
 use crate::opened::{Opened, assert_contains, fixture, unpack, unpack_timed};
-use crate::{fifth_release, fourth_release, seventh_release, sixth_release, third_release};
+use crate::{eighth_release, fifth_release, fourth_release, seventh_release, sixth_release, third_release};
 
 /// The JSON documents that a command prints.
 fn output(broker: &Broker, args: &[&str]) -> Vec<Value> {
@@ -163,6 +163,21 @@ fn a_backup_of_the_seventh_release_is_verified_and_restored() {
 #[test]
 fn a_cluster_of_the_seventh_release_opens_with_its_znodes() {
     seventh_release::assert_opens("e6430ea/cluster.tar.gz", restore_versioned_znodes);
+}
+
+#[test]
+fn a_data_directory_of_the_eighth_release_opens() {
+    eighth_release::assert_opens("79ac601a/standalone.tar.gz", |_| Setup::default());
+}
+
+#[test]
+fn a_backup_of_the_eighth_release_is_verified_and_restored() {
+    eighth_release::assert_opens("79ac601a/backup.tar.gz", verify);
+}
+
+#[test]
+fn a_cluster_of_the_eighth_release_opens_with_its_znodes() {
+    eighth_release::assert_opens("79ac601a/cluster.tar.gz", restore_versioned_znodes);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! A released database opens with nothing missing. See `tests/compat/README.md`.
 
+#[path = "../compat/eighth_release.rs"]
+pub(crate) mod eighth_release;
 #[path = "../compat/fifth_release.rs"]
 pub(crate) mod fifth_release;
 #[path = "../compat/fourth_release.rs"]
@@ -77,6 +79,15 @@ fn a_dump_of_the_seventh_release_opens() {
 }
 
 #[test]
+fn a_dump_of_the_eighth_release_opens() {
+    let server = Postgres::start();
+    eighth_release::assert_opens("79ac601a/postgres.tar.gz", |dir| {
+        restore(&server, &dir.join("hqueue.dump"));
+        setup(&server.url(), "10s")
+    });
+}
+
+#[test]
 fn a_witness_file_of_the_fifth_release_reveals_a_lost_message() {
     let server = Postgres::start();
     let (dir, _, offset) = opened::unpack_timed("c9cccdb/postgres.tar.gz");
@@ -105,6 +116,16 @@ fn an_outbox_of_the_fifth_release_is_relayed() {
 #[test]
 fn an_outbox_of_the_fifth_release_is_relayed_after_the_current_script() {
     assert_outbox_is_relayed("c9cccdb/outbox.tar.gz", run(["outbox", "sql"], b"").text());
+}
+
+#[test]
+fn an_outbox_of_the_eighth_release_is_relayed() {
+    assert_outbox_is_relayed("79ac601a/outbox.tar.gz", "");
+}
+
+#[test]
+fn an_outbox_of_the_eighth_release_is_relayed_after_the_current_script() {
+    assert_outbox_is_relayed("79ac601a/outbox.tar.gz", run(["outbox", "sql"], b"").text());
 }
 
 #[test]

@@ -11,7 +11,7 @@ use super::{migrate, words};
 use crate::cluster::{owners, setup};
 use crate::compat::fifth_release::holding_delivery;
 use crate::compat::opened::{clock_at, export_clock, read_expected, unpack};
-use crate::compat::{fifth_release, fourth_release, seventh_release, sixth_release, third_release};
+use crate::compat::{eighth_release, fifth_release, fourth_release, seventh_release, sixth_release, third_release};
 
 /// Migrates at the fixture's time, before its idempotency keys expire.
 fn move_fixture(dir: &Path) -> Setup {
@@ -57,6 +57,11 @@ fn a_directory_of_the_sixth_release_continues() {
 #[test]
 fn a_directory_of_the_seventh_release_continues() {
     seventh_release::assert_opens("e6430ea/standalone.tar.gz", move_fixture);
+}
+
+#[test]
+fn a_directory_of_the_eighth_release_continues() {
+    eighth_release::assert_opens("79ac601a/standalone.tar.gz", move_fixture);
 }
 
 #[test]
