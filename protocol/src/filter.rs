@@ -8,7 +8,7 @@ use crate::generated::TFilter;
 use crate::stored::StoredMessage;
 use crate::untrusted::escaped;
 
-/// Conditions that go with a reader's list of topics. They require brokers of version 0.1.2 or later.
+/// Conditions that go with a reader's list of topics.
 ///
 /// A message must have one of the topics or prefixes, if any are given, and meet every other condition. Comparisons are byte for byte.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

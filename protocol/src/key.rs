@@ -3,7 +3,7 @@
 /// The header that carries the key of a keyed put. A subscription with `ordering=key` keeps the messages of each key in order.
 pub const KEY_HEADER: &str = "hq-key";
 
-/// Starts the unique key that a task layer invents for a job without one. Brokers before 0.1.4 need it to run such jobs in parallel.
+/// Starts the unique key that a task layer invents for a job without one. Under `ordering=key`, such jobs then run in parallel.
 pub const INVENTED_KEY_PREFIX: &str = "hq-any-";
 
 /// Whether the key starts with [`INVENTED_KEY_PREFIX`]. Such a key neither orders its message nor ties it to a partition.

@@ -33,8 +33,8 @@ pub struct Delivery {
     pub(crate) may_have_run: bool,
     /// Present if the broker asks the worker to remember the results.
     pub(crate) epoch: Option<i64>,
-    /// `None` unless the broker applies the policies of this worker's tasks.
-    pub(crate) is_last_attempt: Option<bool>,
+    /// The broker sets this only for a worker that has listed its tasks.
+    pub(crate) is_last_attempt: bool,
     pub(crate) abandoned: CancellationToken,
     pub(crate) stopping: Option<Arc<AtomicBool>>,
     pub(crate) progress: Arc<Progress>,
@@ -43,7 +43,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// `None` outside a listener, including in tasks that it spawns, and with a broker older than 0.1.1.
+    /// `None` outside a listener, including in tasks that it spawns.
     #[must_use]
     pub fn current() -> Option<Self> {
         CURRENT.try_with(Clone::clone).ok().flatten()
@@ -61,7 +61,7 @@ impl Delivery {
     }
 
     /// Whether one of the messages may have run before, for example on a worker that crashed, which need not count as an
-    /// [attempt](Self::attempt). It can be true for a first run, and always is for a listening subscriber or with a broker up to 0.1.4.
+    /// [attempt](Self::attempt). It can be true for a first run, and always is for a listening subscriber.
     #[must_use]
     pub const fn may_have_run(&self) -> bool {
         self.may_have_run

@@ -68,6 +68,8 @@ pub enum ErrorCode {
     Unauthenticated,
     /// The caller lacks a grant for this request.
     Forbidden,
+    /// The broker is too old for this request, and has done nothing. Upgrade the broker.
+    Unsupported,
 }
 
 impl Error {
@@ -98,6 +100,7 @@ impl Error {
                     | ErrorCode::NoSpace
                     | ErrorCode::Unauthenticated
                     | ErrorCode::Forbidden
+                    | ErrorCode::Unsupported
             ),
             _ => self.is_unanswered(),
         }
@@ -168,6 +171,12 @@ impl Error {
         }
     }
 
+    /// `reason` says what the broker lacks.
+    pub(crate) fn unsupported(address: &str, reason: &str) -> Self {
+        let message = format!("the broker at {address} is too old for this SDK: {reason}; upgrade the broker");
+        Self::Refused { code: ErrorCode::Unsupported, message }
+    }
+
     /// A reply, or what stands in it, cannot be understood.
     pub(crate) fn bad_reply(method: &str, reason: impl fmt::Display) -> Self {
         Self::Protocol(format!("the broker's reply to {method} cannot be read: {reason}"))
@@ -201,10 +210,9 @@ impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
         let text = error.to_string();
         match error {
-            _ if error.lacks_filters() => Self::Refused {
-                code: ErrorCode::WrongState,
-                message: format!("this filter requires a broker of version 0.1.2 or later: {text}"),
-            },
+            ClientError::Exception { ref address, ref reason, .. } if error.is_unknown_method() => {
+                Self::unsupported(address, reason)
+            }
             ClientError::Refused { code, message } => Self::Refused { code: code.into(), message },
             ClientError::Connect { .. } => Self::Unreachable(text),
             ClientError::Lost { sent: false, .. } => Self::NotSent(text),
@@ -227,6 +235,8 @@ impl From<CoordinationError> for Error {
 
 #[cfg(test)]
 mod tests {
+    use hqueue_protocol::wire::reply::UNKNOWN_METHOD;
+
     use super::*;
 
     #[test]
@@ -242,5 +252,13 @@ mod tests {
             assert_eq!(error.code(), Some(code.into()));
             assert_eq!(error.may_have_been_carried_out(), may_be_stored, "{code:?} {reason:?}");
         }
+    }
+
+    #[test]
+    fn only_the_type_of_an_exception_makes_a_request_unsupported() {
+        let exception =
+            |kind| ClientError::Exception { address: "b:1".to_owned(), kind, reason: "there is no method m".to_owned() };
+        assert_eq!(Error::from(exception(UNKNOWN_METHOD)).code(), Some(ErrorCode::Unsupported));
+        assert!(matches!(Error::from(exception(UNKNOWN_METHOD + 1)), Error::Protocol(_)));
     }
 }

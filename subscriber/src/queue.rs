@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key;
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::rpc::{Method, Publish, PublishNamed};
-use hqueue_protocol::{key, stored};
 use parking_lot::Mutex;
 
 use crate::admin::{DelayedExplanation, DelayedPut, Explanation, JobStatus};
@@ -169,7 +168,8 @@ impl Queue {
         let args = self.encode(messages, header.as_ref(), PutArgs::extra_for(&options))?.as_publish(partition, &options);
         let client = self.hqueue.client();
         let client = if options.idempotency_key.is_some() { &client.repeating() } else { client };
-        call_publish(client, &options, args, messages.len()).await
+        let method = if options.naming.is_some() { PublishNamed::NAME } else { Publish::NAME };
+        read_published(&client.call_encoded(method, args).await?, messages.len())
     }
 
     /// Cancels a delayed put by its handle, and returns whether it was still pending.
@@ -262,8 +262,7 @@ impl Queue {
         loop {
             let status = self.hqueue.admin().existing_subscriber(name, subscriber).await?;
             let messages = u64::try_from(status.lag_messages.unwrap_or_default()).unwrap_or_default();
-            // A broker before 0.1.5 says only that the number is inexact. An inexact zero cannot be an upper bound.
-            let is_partial = status.lag_partial.unwrap_or(messages == 0 && status.lag_exact == Some(false));
+            let is_partial = status.lag_partial == Some(true);
             let is_late = tokio::time::Instant::now() >= deadline;
             if !is_partial || (is_late && messages > 0) {
                 return Ok(messages);
@@ -276,25 +275,5 @@ impl Queue {
             }
             tokio::time::sleep(LAG_INTERVAL).await;
         }
-    }
-}
-
-/// Calls `publish` or `publishNamed` with arguments that have these options and `count` messages.
-pub(crate) async fn call_publish(
-    client: &RpcClient,
-    options: &stored::PublishOptions,
-    args: Bytes,
-    count: usize,
-) -> Result<Published, Error> {
-    let (method, feature) = match options.naming {
-        Some(_) => (PublishNamed::NAME, "named puts or schedules"),
-        None => (Publish::NAME, "idempotent or delayed puts"),
-    };
-    match client.call_encoded(method, args).await {
-        Err(error) if error.is_unknown_method() => Err(Error::Refused {
-            code: ErrorCode::WrongState,
-            message: format!("the broker does not support {feature}; upgrade it"),
-        }),
-        body => read_published(&body?, count),
     }
 }

@@ -62,7 +62,7 @@ impl Connection {
         let body = message.slice(at..);
         match found.message_type {
             MessageType::Reply => Ok(body),
-            _ => Err(CallError::Exception(reply::exception_text(&body).unwrap_or_else(|error| error.to_string()))),
+            _ => Err(CallError::Exception(reply::read_exception(&body).map_or_else(|error| error.to_string(), |read| read.text))),
         }
     }
 }

@@ -18,11 +18,9 @@ use super::ClientError;
 use super::check::{Exchange, Handshake};
 use super::credentials::Credentials;
 use super::frame::{self, Arrived};
-use super::health;
 use super::silence::Silence;
 use super::window::{MAX_WINDOW, Window};
 use crate::dial::{Dialer, Lease};
-use crate::generated::TErrorCode;
 use crate::rpc::{Authenticate, AuthenticateArgs, Method, Renew, ReorderReplies, Subscribe};
 use crate::tls::{self, Stream};
 use crate::wire::{self, MessageType};
@@ -38,8 +36,6 @@ const READ_ROOM_MAX: usize = 1024 * 1024;
 /// A longer reply needs one of the [`ReplyLimits::large`] permits.
 const LARGE_REPLY: usize = 64 * 1024;
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// After this many `UNAUTHENTICATED` in a row, a broker before 0.1.4 closes the connection without starting any later call.
-const DENIALS_BEFORE_CLOSE: u32 = 3;
 
 #[derive(Clone, Debug)]
 pub(super) struct ReplyLimits {
@@ -131,7 +127,6 @@ impl Connection {
             window: Arc::clone(&window),
             outstanding: Mutex::default(),
             silence: Arc::clone(&silence),
-            denials: parking_lot::Mutex::default(),
         };
         let task = tokio::spawn(task.run(stream, receiver, Arc::clone(&given_up)));
         Ok(Self {
@@ -289,26 +284,6 @@ struct Task {
     /// In the order in which they were written. Never locked across an await.
     outstanding: Mutex<VecDeque<Outstanding>>,
     silence: Arc<Silence>,
-    denials: parking_lot::Mutex<Denials>,
-}
-
-/// The latest replies that were all `UNAUTHENTICATED`. Only an application's connections count them.
-#[derive(Default)]
-struct Denials {
-    count: u32,
-    last_sequence: i32,
-}
-
-impl Denials {
-    fn note(&mut self, sequence: i32, result: &[u8]) {
-        let is_denial = health::refusal(result).is_some_and(|refusal| refusal.code == Some(TErrorCode::UNAUTHENTICATED.0));
-        self.count = if is_denial { self.count.saturating_add(1) } else { 0 };
-        self.last_sequence = sequence;
-    }
-
-    const fn may_have_started(&self, sequence: i32) -> bool {
-        self.count < DENIALS_BEFORE_CLOSE || sequence.wrapping_sub(self.last_sequence) < 0
-    }
 }
 
 /// What ended a connection.
@@ -343,7 +318,7 @@ impl Task {
         };
         requests.close();
         for call in self.lock().drain(..) {
-            let _ = call.reply.send(Err(lost(self.denials.lock().may_have_started(call.sequence))));
+            let _ = call.reply.send(Err(lost(true)));
         }
         while let Some(request) = requests.recv().await {
             let _ = request.reply.send(Err(lost(false)));
@@ -461,14 +436,11 @@ impl Task {
             return Err(reason);
         }
         let result = if reply.header.message_type == MessageType::Exception {
-            let reason = wire::reply::exception_text(&reply.body).map_err(|e| format!("an exception cannot be read: {e}"))?;
-            Err(ClientError::Exception { address: self.address.clone(), reason })
+            let exception = wire::reply::read_exception(&reply.body).map_err(|e| format!("an exception cannot be read: {e}"))?;
+            Err(ClientError::exception(self.address.clone(), exception))
         } else {
             if call.method == ReorderReplies::NAME {
                 self.window.widen(&reply.body);
-            }
-            if self.silence.is_watched() {
-                self.denials.lock().note(call.sequence, &reply.body);
             }
             Ok(reply.body)
         };

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::generated::{HQueueError, TErrorCode};
+use crate::generated::{HQueueError, TErrorCode, TErrorReason};
+use crate::wire::reply::{Exception, UNKNOWN_METHOD};
 
 /// Why a call has no result, and whether it may have had an effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,9 +20,9 @@ pub enum ClientError {
     /// The broker refused.
     #[error("{message}")]
     Refused { code: TErrorCode, message: String },
-    /// A `TApplicationException`: the peer does not know the method or could not read the call.
+    /// A `TApplicationException`: the peer does not know the method or could not read the call. `kind` is its type.
     #[error("{address} answered with an exception: {reason}")]
-    Exception { address: String, reason: String },
+    Exception { address: String, kind: i32, reason: String },
     /// The reply is no result of the method, or larger than allowed.
     #[error("the reply from {address} cannot be read: {reason}")]
     BadReply { address: String, reason: String },
@@ -30,6 +31,16 @@ pub enum ClientError {
 impl ClientError {
     pub(super) const fn unauthenticated(message: String) -> Self {
         Self::Refused { code: TErrorCode::UNAUTHENTICATED, message }
+    }
+
+    pub(super) fn exception(address: String, Exception { kind, text }: Exception) -> Self {
+        Self::Exception { address, kind, reason: text }
+    }
+
+    /// Whether the peer does not have the method, and has therefore done nothing.
+    #[must_use]
+    pub const fn is_unknown_method(&self) -> bool {
+        matches!(self, Self::Exception { kind: UNKNOWN_METHOD, .. })
     }
 
     /// Nobody knows whether the broker did what it was asked to.
@@ -72,6 +83,14 @@ impl ClientError {
             Self::Refused { code, .. } => Some(*code),
             _ => None,
         }
+    }
+}
+
+impl HQueueError {
+    /// The field `reason` as a [`TErrorReason`].
+    #[must_use]
+    pub fn typed_reason(&self) -> Option<TErrorReason> {
+        self.reason.map(TErrorReason)
     }
 }
 

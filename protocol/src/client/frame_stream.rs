@@ -91,27 +91,21 @@ impl FrameStream {
         let bad = |reason: &dyn std::fmt::Display| ClientError::BadReply { address: address(), reason: reason.to_string() };
         let reply = frame::read_reply(&frame).map_err(|error| bad(&error))?;
         if reply.header.message_type == MessageType::Exception {
-            let reason = wire::reply::exception_text(&reply.body).map_err(|error| bad(&error))?;
-            return Err(ClientError::Exception { address: address(), reason });
+            let exception = wire::reply::read_exception(&reply.body).map_err(|error| bad(&error))?;
+            return Err(ClientError::exception(address(), exception));
         }
         Ok(reply.body)
     }
 
-    /// Divides the connection into channels, and returns the first. With an older broker it stays whole, and no others can be opened.
-    #[doc(hidden)]
+    /// Divides the connection into channels, and returns the first.
     pub async fn open_channels(mut self) -> Result<(Self, Channels), ClientError> {
-        match (self.call::<OpenChannels>(&OpenChannelsArgs {}).await, self) {
-            (Err(error), _) if !error.is_unknown_method() => Err(error),
-            (
-                Ok(limit),
-                Self { reader: FrameReader(Source::Socket(reader)), writer: FrameWriter(Sink::Socket(writer)), peer },
-            ) => {
-                let first = channels::connect((reader, writer), peer, usize::try_from(limit).unwrap_or_default());
-                let others = first.siblings();
-                Ok((first.into(), others))
-            }
-            (_, whole) => Ok((whole, Channels::default())),
-        }
+        let limit = self.call::<OpenChannels>(&OpenChannelsArgs {}).await?;
+        let (Source::Socket(reader), Sink::Socket(writer)) = (self.reader.0, self.writer.0) else {
+            return Err(ClientError::BadReply { address: self.peer, reason: "it accepted openChannels on a channel".to_owned() });
+        };
+        let first = channels::connect((reader, writer), self.peer, usize::try_from(limit).unwrap_or_default());
+        let others = first.siblings();
+        Ok((first.into(), others))
     }
 
     /// Returns `None` if this is a channel itself.

@@ -117,7 +117,7 @@ impl IdlePing {
     }
 }
 
-/// Returns whether the broker is fit for calls. One that is too old for `ping` is.
+/// Returns whether the broker is fit for calls. It is not if it has lost its session, or if the connection breaks.
 pub(super) async fn ping(connection: &Connection) -> bool {
     let reply = async { connection.reply(connection.start(Ping::NAME, Bytes::from_static(&[0])).await?).await };
     match reply.await {

@@ -20,7 +20,6 @@ mod frame;
 mod frame_io;
 mod frame_stream;
 mod health;
-mod legacy;
 mod reload;
 mod rpc_client;
 mod silence;

@@ -312,6 +312,7 @@ async fn exceptions_and_wrong_results_are_told_apart_and_the_connection_lives_on
     };
     let ((), (exception, locations)) = tokio::join!(server, calls);
     assert!(matches!(&exception, ClientError::Exception { reason, .. } if reason == "unknown method"), "{exception:?}");
+    assert!(exception.is_unknown_method());
     assert!(matches!(locations, ClientError::BadReply { .. }), "{locations:?}");
 }
 

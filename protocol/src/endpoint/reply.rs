@@ -4,12 +4,11 @@ use crate::rpc::{ConsumeMessages, Method};
 use crate::text::start_and_end;
 use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
+use crate::wire::reply::UNKNOWN_METHOD;
 use crate::wire::{Encoding, Kind, MessageType, Protocol, WireError, header, skip};
 
 /// So much of the start of an exception's text is kept, in characters.
 const MAX_TEXT: usize = 400;
-/// The type of a `TApplicationException`.
-const UNKNOWN_METHOD: i32 = 1;
 
 /// What an endpoint answered.
 #[derive(Clone, Debug, PartialEq, Eq)]

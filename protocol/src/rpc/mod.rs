@@ -27,7 +27,7 @@ pub use self::value::WireValue;
 use crate::generated::HQueueError;
 use crate::wire::Protocol;
 
-/// The suffix of the methods that accept a filter. An older broker would ignore the filter, but it rejects the unknown name.
+/// The suffix of the methods that accept a filter. A broker of 0.1.6 rejects a filter under the plain name.
 pub const FILTERED: &str = "Filtered";
 
 /// The bytes are no arguments, or no result, of the method.

@@ -7,10 +7,10 @@ use super::service::Reply;
 use crate::pieces::Pieces;
 use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
+use crate::wire::reply::UNKNOWN_METHOD;
 use crate::wire::{Dialect, Encode, Kind, MessageHeader, MessageType, Protocol, Transport, frame, header};
 
-/// Kinds of a `TApplicationException`.
-const UNKNOWN_METHOD: i32 = 1;
+/// Further kinds of a `TApplicationException`.
 const INTERNAL_ERROR: i32 = 6;
 const PROTOCOL_ERROR: i32 = 7;
 

@@ -25,7 +25,7 @@ pub struct PublishOptions {
     pub lookup_only: bool,
     /// In `publishMany`, the request follows only the call's earlier ones that have this flag, its partition and its key.
     pub ordered_by_key: bool,
-    /// Only between brokers: the partition count by which the partition of an idempotent put was chosen. Brokers up to 0.1.3 skip it.
+    /// Only between brokers: the partition count by which the partition of an idempotent put was chosen.
     #[doc(hidden)]
     pub partitions: Option<i16>,
     /// Makes the request one of `publishNamed` or `publishNamedMany`. `publishMany` cannot carry it.

@@ -1,6 +1,18 @@
-//! Checks of a reply in the binary protocol. **Unstable**: they are public only for HQueue's own crates.
+//! Checks of a reply in the binary protocol.
 
 use super::{MessageHeader, MessageType, WireError, binary};
+
+/// The [kind](Exception::kind) of the exception that answers a method that the server does not have.
+pub const UNKNOWN_METHOD: i32 = 1;
+
+/// A `TApplicationException`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Exception {
+    /// The field `type`.
+    pub kind: i32,
+    /// Its message, or a description of its kind if it has none.
+    pub text: String,
+}
 
 /// Checks that `reply` answers this call. An exception may name any method.
 pub fn check(reply: &MessageHeader<'_>, method: &str, sequence: i32) -> Result<(), String> {
@@ -13,8 +25,8 @@ pub fn check(reply: &MessageHeader<'_>, method: &str, sequence: i32) -> Result<(
     Ok(())
 }
 
-/// The text of a `TApplicationException`.
-pub fn exception_text(body: &[u8]) -> Result<String, WireError> {
+/// Reads the body of a reply whose type is [`MessageType::Exception`].
+pub fn read_exception(body: &[u8]) -> Result<Exception, WireError> {
     let (mut at, mut text, mut kind) = (0, String::new(), 0);
     loop {
         match binary::read_u8(body, &mut at)? {
@@ -26,11 +38,12 @@ pub fn exception_text(body: &[u8]) -> Result<String, WireError> {
             },
         }
     }
-    Ok(match (kind, text.is_empty()) {
-        (1, true) => "unknown method".to_owned(),
+    let text = match (kind, text.is_empty()) {
+        (UNKNOWN_METHOD, true) => "unknown method".to_owned(),
         (kind, true) => format!("kind {kind}, without a message"),
         (_, false) => text,
-    })
+    };
+    Ok(Exception { kind, text })
 }
 
 #[cfg(test)]
@@ -38,9 +51,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exceptions_have_a_text() {
-        assert_eq!(exception_text(b"\x0b\0\x01\0\0\0\x02no\x08\0\x02\0\0\0\x01\0"), Ok("no".to_owned()));
-        assert_eq!(exception_text(b"\x08\0\x02\0\0\0\x01\0"), Ok("unknown method".to_owned()));
-        assert_eq!(exception_text(b"\x0b"), Err(WireError::Truncated));
+    fn exceptions_have_a_kind_and_a_text() {
+        let exception = |kind, text: &str| Ok(Exception { kind, text: text.to_owned() });
+        assert_eq!(read_exception(b"\x0b\0\x01\0\0\0\x02no\x08\0\x02\0\0\0\x06\0"), exception(6, "no"));
+        assert_eq!(read_exception(b"\x08\0\x02\0\0\0\x01\0"), exception(UNKNOWN_METHOD, "unknown method"));
+        assert_eq!(read_exception(b"\x0b"), Err(WireError::Truncated));
     }
 }

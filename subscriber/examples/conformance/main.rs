@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use hqueue::tls::{Identity, Roots, TlsConnector};
 use hqueue::{
-    BatchError, BatchListener, ConnectOptions, ConsumeError, Credentials, Delivery, Error, HQueue, JobStatus, Listeners, Message,
-    MessageListener, NewMessage, PendingPut, Position, ProducerOptions, PublishOptions, Queue, Scan, Subscription, Target,
+    BatchError, BatchListener, ConnectOptions, ConsumeError, Credentials, Delivery, Error, ErrorCode, HQueue, JobStatus,
+    Listeners, Message, MessageListener, NewMessage, PendingPut, Position, ProducerOptions, PublishOptions, Queue, Scan,
+    Subscription, Target,
 };
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -233,9 +234,10 @@ fn parse(line: &str) -> Result<(Target, NewMessage, String), Error> {
     Ok((target, NewMessage::new(topic.to_owned(), value.to_owned()), value.to_owned()))
 }
 
-/// `NotFound` becomes `NOT_FOUND`.
+/// `NotFound` becomes `NOT_FOUND`. An error without a code of the IDL becomes `CLIENT`.
 fn code(error: &Error) -> String {
-    let name = error.code().map_or_else(|| "Client".to_owned(), |code| format!("{code:?}"));
+    let code = error.code().filter(|code| *code != ErrorCode::Unsupported);
+    let name = code.map_or_else(|| "Client".to_owned(), |code| format!("{code:?}"));
     let words = name.chars().flat_map(|c| c.is_uppercase().then_some('_').into_iter().chain([c.to_ascii_uppercase()]));
     words.skip(1).collect()
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue_protocol::client::ClientError;
 use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TMessageID;
 use hqueue_protocol::id::MessageId;
@@ -197,23 +196,15 @@ impl PullConsumer {
             }
             return Ok(());
         };
-        let args = CommitArgs {
-            queue_name: self.queue.name().into(),
-            subscriber: name.into(),
-            partition,
-            next_id: TMessageID::new(next.timestamp, next.sequence),
+        let (queue_name, subscriber) = (self.queue.name().into(), name.into());
+        let next_id = TMessageID::new(next.timestamp, next.sequence);
+        let client = self.hqueue.client();
+        let Some(from) = fetched_from else {
+            return Ok(client.call::<Commit>(&CommitArgs { queue_name, subscriber, partition, next_id }).await?);
         };
-        if let Some(from) = fetched_from {
-            let CommitArgs { queue_name, subscriber, next_id, .. } = args.clone();
-            let committed_id = TMessageID::new(from.timestamp, from.sequence);
-            let args = CommitFetchedArgs { queue_name, subscriber, partition, next_id, committed_id };
-            match self.hqueue.client().call::<CommitFetched>(&args).await {
-                // The fetch was relayed by a broker of release 0.1.0.
-                Err(ClientError::Exception { .. }) => {}
-                result => return Ok(result.map(drop)?),
-            }
-        }
-        Ok(self.hqueue.client().call::<Commit>(&args).await?)
+        let committed_id = TMessageID::new(from.timestamp, from.sequence);
+        client.call::<CommitFetched>(&CommitFetchedArgs { queue_name, subscriber, partition, next_id, committed_id }).await?;
+        Ok(())
     }
 
     /// Moves the given partitions (all, if empty) forward or back. The next message is the first at or after `position`. `Latest`

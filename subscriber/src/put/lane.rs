@@ -12,8 +12,6 @@ use super::gather::Batch;
 use crate::error::{Error, ErrorCode};
 
 pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
-/// After this time, a broker that lacked a method may have been upgraded.
-pub(crate) const LEGACY_FOR: Duration = Duration::from_secs(60);
 /// After a single message has found no space, batches are not split for this long.
 const FULL_FOR: Duration = Duration::from_secs(1);
 
@@ -66,7 +64,6 @@ pub(super) struct Lane {
     waiting: BTreeMap<i64, Sequenced>,
     retry_at: Option<Instant>,
     failures: u32,
-    legacy_until: Option<Instant>,
     full_since: Option<Instant>,
 }
 
@@ -93,9 +90,6 @@ impl Lane {
 
     /// Returns whether an earlier batch is in flight.
     pub(super) fn start(&mut self, sequence: i64) -> bool {
-        if self.in_flight.is_empty() {
-            self.legacy_until.take_if(|until| *until < Instant::now());
-        }
         self.in_flight.push(sequence);
         self.in_flight.len() > 1
     }
@@ -147,13 +141,5 @@ impl Lane {
 
     pub(super) fn pop(&mut self) -> Option<Sequenced> {
         self.waiting.pop_first().map(|(_, batch)| batch)
-    }
-
-    pub(super) const fn is_legacy(&self) -> bool {
-        self.legacy_until.is_some()
-    }
-
-    pub(super) fn set_legacy(&mut self) {
-        self.legacy_until = Some(Instant::now() + LEGACY_FOR);
     }
 }

@@ -18,7 +18,7 @@ mod sender;
 
 pub(crate) use self::args::{ANY_PARTITION, PutArgs};
 pub(crate) use self::job::{Job, MIN_TRY, Ticket, Tries, Waiter};
-pub(crate) use self::lane::{BACKOFF, LEGACY_FOR};
+pub(crate) use self::lane::BACKOFF;
 pub use self::message::{NewMessage, Placed, PlacedBatch, Target};
 pub use self::outcome::PendingPut;
 pub use self::producer::{Producer, ProducerOptions};

@@ -65,7 +65,7 @@ impl ProducerOptions {
 ///
 /// The messages that one task puts into a partition are stored in that order. While a broker restarts or a partition moves, batches
 /// are retried without being duplicated or reordered. When a batch finally fails, every message in it gets the error, and later
-/// batches are still sent, unless [`stop_on_failure`](Self::stop_on_failure) was called. A broker too old to deduplicate gets each batch once.
+/// batches are still sent, unless [`stop_on_failure`](Self::stop_on_failure) was called.
 ///
 /// Failed messages are logged, and so are those that are pending when the last clone or the runtime is dropped. Call
 /// [`close_checked`](Self::close_checked) before the process exits.

@@ -155,7 +155,7 @@ impl Routes {
     pub(super) async fn refreshed(&mut self) {
         let Some(refresh) = self.refresh.join_next().await else { return std::future::pending().await };
         if let Ok(Ok(Located { owners, identity, links })) = refresh {
-            if self.identity.as_ref().zip(identity.as_ref()).is_some_and(|(old, new)| !old.matches(new)) {
+            if self.identity.as_ref().zip(identity.as_ref()).is_some_and(|(old, new)| old != new) {
                 self.links.clear();
             }
             self.identity = identity;
@@ -189,7 +189,7 @@ impl Routes {
             sleep_until(start).await;
             let owners = locate(&hqueue, &queue).await?;
             let Some(linked) = linked else { return Ok(Located { owners, identity: None, links: Vec::new() }) };
-            let identity = Arc::new(Identity::of(&mut hqueue.client(), queue.as_bytes()).await?);
+            let identity = Arc::new(Identity::of(&mut hqueue.client()).await?);
             let mut missing: HashSet<String> = owners.iter().cloned().collect();
             missing.retain(|owner| !owner.is_empty() && !linked.contains(owner));
             let links = join_all(missing.into_iter().map(|owner| link(&hqueue, owner, &identity))).await;

@@ -17,11 +17,11 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::args::{ANY_PARTITION, PUBLISH_OVERHEAD, PutArgs};
 use super::buffer::Buffer;
-use super::call::{CallKind, Reply, Verdict};
+use super::call::{CallKind, Reply};
 use super::gather::Batch;
-use super::lane::{LEGACY_FOR, Lane, Sequenced};
+use super::lane::{Lane, Sequenced};
 use super::routes::Routes;
-use super::{Job, MIN_TRY, PlacedBatch, Producer, ProducerOptions};
+use super::{Job, MIN_TRY, PlacedBatch, Producer, ProducerOptions, Published};
 use crate::error::{Error, ErrorCode};
 use crate::identity::unverified;
 use crate::queue::Queue;
@@ -51,8 +51,6 @@ pub(crate) struct Sender {
     busy: Vec<(i16, i16)>,
     /// The latest error that was retried.
     last_failure: Option<(Instant, Error)>,
-    /// When a broker last turned out to be too old for `publishMany`.
-    lacked_many: Option<Instant>,
     /// The calls without sequence numbers, which only their connection keeps in order.
     plain: Pipeline,
 }
@@ -74,7 +72,6 @@ impl Sender {
             in_flight: FutureSet::default(),
             busy: Vec::new(),
             last_failure: None,
-            lacked_many: None,
             plain: Pipeline::default(),
         }
     }
@@ -166,8 +163,7 @@ impl Sender {
 
     /// Without sequence numbers, a broker would store a batch although the one in flight before it fails.
     fn is_ready(&self, lane: &Lane) -> bool {
-        let is_unnumbered = self.retry_for.is_zero() || lane.is_legacy();
-        lane.is_ready() && !(is_unnumbered && lane.has_in_flight() && self.buffer.stops_on_failure())
+        lane.is_ready() && !(self.retry_for.is_zero() && lane.has_in_flight() && self.buffer.stops_on_failure())
     }
 
     /// The error for an unsent batch if the producer has stopped, or if its time ran out while others were failing.
@@ -237,8 +233,8 @@ impl Sender {
 
     /// Takes the batches that can share a call with `first`: those for other partitions of the same owner.
     fn companions(&mut self, first: &Sequenced) -> Vec<Sequenced> {
-        let is_open = |partition| self.lanes.get(&partition).is_none_or(|lane| lane.is_ready() && !lane.is_legacy());
-        if self.retry_for.is_zero() || self.lacked_many.is_some_and(|at| at.elapsed() < LEGACY_FOR) || !is_open(first.partition) {
+        let is_open = |partition| self.lanes.get(&partition).is_none_or(Lane::is_ready);
+        if self.retry_for.is_zero() {
             return Vec::new();
         }
         let (owner, room) = (self.routes.owner(first.partition), CALL_BYTES.saturating_sub(first.batch.args.byte_len()));
@@ -277,16 +273,15 @@ impl Sender {
     }
 
     /// Marks a batch as in flight, and sets `self.options` for it.
-    fn begin(&mut self, sent: &mut Sequenced) -> &Lane {
+    fn begin(&mut self, sent: &mut Sequenced) {
         let lane = self.lanes.entry(sent.partition).or_default();
         (self.options.sequence, self.options.pipelined) = (sent.sequence, lane.start(sent.sequence));
         sent.batch.outcome.sent();
-        lane
     }
 
     async fn send(&mut self, mut sent: Sequenced) {
-        let is_legacy = self.begin(&mut sent).is_legacy();
-        let (kind, args) = if self.retry_for.is_zero() || (is_legacy && !sent.is_in_doubt()) {
+        self.begin(&mut sent);
+        let (kind, args) = if self.retry_for.is_zero() {
             (CallKind::Plain, sent.batch.args.as_put(sent.partition))
         } else {
             (CallKind::One, sent.batch.args.as_publish(Some(sent.partition), &self.options))
@@ -330,23 +325,23 @@ impl Sender {
         if let Some(index) = self.busy.iter().position(|entry| Some(*entry) == slot_of(&reply.sent)) {
             self.busy.swap_remove(index);
         }
-        for (verdict, mut sent) in reply.verdicts().into_iter().zip(reply.sent) {
+        for (result, mut sent) in reply.results().into_iter().zip(reply.sent) {
             if matches!(reply.body, Err(ClientError::Timeout { after, .. }) if after >= sent.patience) {
                 sent.patience *= 2;
             }
-            self.conclude(sent, verdict, reply.kind == CallKind::Plain);
+            self.conclude(sent, result);
         }
         if self.stalled.is_empty() {
             self.buffer.set_retrying(None);
         }
     }
 
-    fn conclude(&mut self, mut sent: Sequenced, verdict: Verdict, is_plain: bool) {
+    fn conclude(&mut self, mut sent: Sequenced, result: Result<Published, Error>) {
+        let is_plain = self.retry_for.is_zero();
         let lane = self.lanes.entry(sent.partition).or_default();
-        let result = match verdict {
-            Verdict::Stored(published) => Ok(published),
+        let result = match result {
             // A full queue is the caller's to handle: it may stay full for days.
-            Verdict::Failed(error) if !is_plain && may_be_for_one_message(&error, &sent.batch) => {
+            Err(error) if !is_plain && may_be_for_one_message(&error, &sent.batch) => {
                 lane.finish(sent.sequence, false);
                 if error.code() == Some(ErrorCode::TooLarge) && sent.is_in_doubt() {
                     return self.probe(sent, error);
@@ -354,23 +349,13 @@ impl Sender {
                 sent.needs_split = lane.should_split(&sent, &error);
                 return if sent.needs_split { self.defer(sent) } else { self.fail(sent, error) };
             }
-            Verdict::Failed(error) => Err(error),
-            Verdict::LacksSequences(error) if sent.is_in_doubt() => Err(error),
-            Verdict::LacksSequences(_) | Verdict::LacksMany => {
-                if matches!(verdict, Verdict::LacksMany) {
-                    self.lacked_many = Some(Instant::now());
-                } else {
-                    lane.set_legacy();
-                }
-                lane.finish(sent.sequence, false);
-                return self.defer(sent);
-            }
+            other => other,
         };
         lane.finish(sent.sequence, result.is_err());
         // Jobs that are certainly not stored can be withdrawn or moved, unless the rest of a split batch would overtake them.
         let can_return = self.is_for_jobs && !sent.is_in_doubt() && !lane.has_waiting();
         match &result {
-            _ if self.retry_for.is_zero() || self.is_for_jobs => {}
+            _ if is_plain || self.is_for_jobs => {}
             Ok(published) => self.routes.succeeded(published),
             Err(error) => self.routes.failed(sent.partition, error),
         }

@@ -1,9 +1,9 @@
 //! What a scan carries from one partition to the next.
 
 use hqueue_protocol::client::RpcClient;
+use hqueue_protocol::rpc::{Identify, IdentifyArgs};
 
 use crate::error::{Error, ErrorCode};
-use crate::identity::Identity;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Origin {
@@ -20,15 +20,11 @@ impl Origin {
     }
 
     /// Fails if the queue has been created again since the first check.
-    pub(super) async fn check(&mut self, mut client: &RpcClient, queue: &str) -> Result<(), Error> {
+    pub(super) async fn check(&mut self, client: &RpcClient, queue: &str) -> Result<(), Error> {
         if !self.has_several_partitions {
             return Ok(());
         }
-        let created_ms = match Identity::of(&mut client, queue.as_bytes()).await {
-            Err(error) if error.is_retryable() => return Err(error.into()),
-            // The original HQueue cannot tell.
-            identity => identity.ok().and_then(|identity| identity.queue_created_ms),
-        };
+        let created_ms = client.call::<Identify>(&IdentifyArgs { queue_name: queue.into() }).await?.queue_created_ms;
         if created_ms.is_some_and(|now| *self.queue_created_ms.get_or_insert(now) != now) {
             let message = format!("queue {queue} was dropped and created again during the scan");
             return Err(Error::Refused { code: ErrorCode::NotFound, message });

@@ -242,12 +242,7 @@ fn read_messages(body: &Bytes) -> Result<Vec<Message>, Error> {
 }
 
 fn read_damaged(reply: Result<Bytes, ClientError>) -> Result<u64, Error> {
-    let body = match reply {
-        // The original HQueue has no such method.
-        Err(ClientError::Exception { .. }) => return Ok(0),
-        other => other?,
-    };
-    let result = MessageScannerReport::decode_result(Protocol::Binary, &body);
+    let result = MessageScannerReport::decode_result(Protocol::Binary, &reply?);
     let report = result.map_err(|error| Error::bad_reply(MessageScannerReport::NAME, error))?.map_err(ClientError::from)?;
     Ok(report.damaged.unwrap_or_default().unsigned_abs())
 }

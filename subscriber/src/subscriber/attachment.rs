@@ -18,7 +18,6 @@ use super::health::Monitor;
 use super::hub::{Attempt, Connections, Hub};
 use super::orphans::Registered;
 use super::owners::Owners;
-use super::process::Process;
 use super::stream::{self, Role};
 use super::worker::Worker;
 use crate::error::{Error, ErrorCode};
@@ -40,7 +39,6 @@ pub(super) struct Attachment {
     pub(super) credentials: Credentials,
     pub(super) connect_timeout: Duration,
     pub(super) args: AttachArgs,
-    pub(super) process: Arc<Process>,
     pub(super) consumer: Arc<Consumer>,
     pub(super) monitor: Arc<Monitor>,
     /// Detaches gracefully.
@@ -153,10 +151,10 @@ impl Supervisor {
 
     /// Connects to a configured broker and adopts its identity, or to a learned address and verifies it.
     async fn connect(&self, address: &str, attempt: &mut Attempt) -> Result<FrameStream, Ended> {
-        let Attachment { brokers, credentials, connect_timeout, args, .. } = &self.attachment;
+        let Attachment { brokers, credentials, connect_timeout, .. } = &self.attachment;
         let identified = async {
             let mut stream = self.connections.open(address, credentials, *connect_timeout, attempt).await?;
-            Identity::of(&mut stream, &args.queue_name).await.map(|identity| (stream, identity))
+            Identity::of(&mut stream).await.map(|identity| (stream, identity))
         };
         if brokers.borrow().iter().any(|configured| configured == address) {
             let (stream, identity) = identified.await?;
@@ -166,7 +164,7 @@ impl Supervisor {
             return Err(Ended::foreign(address, WILDCARD));
         }
         let (stream, identity) = identified.await.map_err(|error| unverified(address, error))?;
-        let is_ours = self.identity.borrow().as_ref().is_some_and(|ours| ours.matches(&identity));
+        let is_ours = *self.identity.borrow() == Some(identity);
         if is_ours { Ok(stream) } else { Err(Ended::foreign(address, OTHER_CLUSTER)) }
     }
 
@@ -175,20 +173,15 @@ impl Supervisor {
         let (mut stream, mut args) = (self.connect(address, &mut attempt).await?, self.attachment.args.clone());
         args.registration.queue_i_d.clone_from(&self.queue_id.borrow());
         let registered = self.attachment.consumer.orphans.lock().register(&mut args);
-        match stream.call::<Attach>(&args).await {
-            Err(error) if error.is_unknown_method() && !error.lacks_filters() => {
-                let message =
-                    format!("{address} does not support attached consumers, which require a broker of version 0.1.1 or later");
-                Err(Error::Refused { code: ErrorCode::WrongState, message }.into())
-            }
-            attached => {
-                let attached = attached.map_err(Error::from);
-                if attached.as_ref().err().is_none_or(|error| error.code() == Some(ErrorCode::NotFound)) {
-                    attempt.keep_connection();
-                }
-                Ok((stream, attached?, registered))
-            }
+        let attached = stream.call::<Attach>(&args).await.map_err(Error::from);
+        if attached.as_ref().err().is_none_or(|error| error.code() == Some(ErrorCode::NotFound)) {
+            attempt.keep_connection();
         }
+        let attached = attached?;
+        if attached.worker != Some(true) {
+            return Err(Error::unsupported(address, "it does not accept workers").into());
+        }
+        Ok((stream, attached, registered))
     }
 
     fn on_change(&self) {
@@ -196,25 +189,12 @@ impl Supervisor {
         self.owners_changed.notify_one();
     }
 
-    fn note_reply(&self, attached: &TAttached) {
-        let Attachment { args, process, monitor, .. } = &self.attachment;
-        if let Some(slots) = args.registration.slots
-            && attached.slots.is_none()
-        {
-            monitor.warn(&[format!("a broker up to version 0.1.4 fills only 256 of the worker's {slots} slots")]);
-        }
+    fn log_warnings(&self, attached: &TAttached) {
+        let Attachment { args, monitor, .. } = &self.attachment;
         // Apart from the one about its slots, an additional attachment gets the same warnings as the main one.
         let is_main = args.registration.main_worker_i_d.is_none();
         if is_main || attached.slots.is_some_and(|granted| Some(granted) < args.registration.slots) {
             monitor.warn(attached.warnings.as_deref().unwrap_or_default());
-        }
-        if !is_main {
-            return;
-        }
-        if attached.knows_tasks == Some(true) {
-            process.broker_knows_tasks.cancel();
-        } else {
-            monitor.warn_of_ignored_policies(args.registration.tasks.as_deref().unwrap_or_default(), &process.tasks_with_slots);
         }
     }
 
@@ -239,7 +219,7 @@ impl Supervisor {
                 return (address, error.into());
             }
         };
-        self.note_reply(&attached);
+        self.log_warnings(&attached);
         let (broker, owners) = (attached.address.unwrap_or_default(), attached.owners.unwrap_or_default());
         let is_recovery = self.owners.borrow_mut().opened(&address, broker, owners);
         tracing::info!(broker = address, consumer = self.attachment.args.consumer_id, is_recovery, "attached");
@@ -251,7 +231,7 @@ impl Supervisor {
             self.owners.borrow_mut().report(&address, owners);
             self.on_change();
         };
-        let worker = (attached.worker == Some(true)).then(|| Worker::new(Arc::clone(monitor), heartbeat, asked));
+        let worker = Worker::new(Arc::clone(monitor), heartbeat, asked);
         let role = Role::Attached { heartbeat, worker, registered };
         let reason = stream::serve(stream, consumer, role, leave, on_owners).await;
         (address, Error::Unknown(reason.to_string()).into())

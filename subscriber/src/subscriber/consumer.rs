@@ -31,9 +31,9 @@ const HUNG_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How a push gets its turn under the client's limit on listeners.
 #[derive(Debug)]
 pub(super) enum Turn {
-    /// The call timeout is running, so it waits only briefly.
+    /// A listening subscriber's push waits only briefly, because its call timeout is running.
     Timed,
-    /// It waits until its stream gives it back.
+    /// A worker's push waits until its stream gives it back.
     Untimed,
     Granted(OwnedSemaphorePermit),
 }
@@ -137,7 +137,7 @@ impl Consumer {
             return ConsumeError::retry_after(reason, HUNG_RETRY_AFTER);
         }
         let error = ConsumeError::failed(reason);
-        if delivery.is_last_attempt == Some(true) {
+        if delivery.is_last_attempt {
             self.log_failure(message, &error, Some(delivery));
         }
         error
@@ -150,7 +150,7 @@ impl Consumer {
         let reason = error.to_string();
         if self.listeners.tasks.is_some()
             && let Some(delivery) = delivery.filter(|delivery| !delivery.is_abandoned())
-            && (delivery.is_last_attempt == Some(true) || matches!(error, ConsumeError::Rejected(_)))
+            && (delivery.is_last_attempt || matches!(error, ConsumeError::Rejected(_)))
         {
             let task = &*String::from_utf8_lossy(&message.topic);
             let trace = delivery.progress.trace.get();

@@ -1,16 +1,14 @@
 //! A subscriber's state, and the reporting of its failures.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Once, Weak};
+use std::sync::{Arc, Weak};
 
-use hqueue_protocol::generated::TTask;
 use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::frames::JobName;
 use super::hung::Hung;
-use super::old_broker::ignored_policies;
 use crate::background::{BackgroundError, ErrorCallback, LOG_INTERVAL};
 use crate::error::{Error, ErrorCode};
 
@@ -103,7 +101,6 @@ pub(super) struct Monitor {
     refusals: LogGate,
     /// The warnings that have been logged.
     warnings: Mutex<BTreeSet<String>>,
-    ignored_policies: Once,
 }
 
 impl Monitor {
@@ -111,18 +108,7 @@ impl Monitor {
         let run = health.0.lock().run + 1;
         *health.0.lock() = Status { state: SubscriberState::Connecting, run, ..Status::default() };
         let [repeats, lines, refusals] = [LOG_INTERVAL; 3].map(LogGate::new);
-        Self {
-            queue,
-            subscriber,
-            health,
-            run,
-            callback,
-            repeats,
-            lines,
-            refusals,
-            warnings: Mutex::default(),
-            ignored_policies: Once::new(),
-        }
+        Self { queue, subscriber, health, run, callback, repeats, lines, refusals, warnings: Mutex::default() }
     }
 
     /// Changes the state unless the run is ending. Returns whether to report an error.
@@ -194,24 +180,10 @@ impl Monitor {
         }
     }
 
-    /// A broker does not know tasks. The worker then limits the attempts itself, but cannot apply the rest of a policy.
-    pub(super) fn warn_of_ignored_policies(&self, tasks: &[TTask], tasks_with_slots: &[TTask]) {
-        self.ignored_policies.call_once(|| {
-            let mut ignored: BTreeSet<_> = tasks.iter().chain(tasks_with_slots).flat_map(ignored_policies).collect();
-            if !tasks_with_slots.is_empty() {
-                ignored.insert("slots");
-            }
-            if !ignored.is_empty() {
-                let policies = Vec::from_iter(ignored).join(", ");
-                tracing::warn!(queue = self.queue, policies, "a broker before 0.1.4 ignores these policies of tasks");
-            }
-        });
-    }
-
     /// Records a failed attempt, and logs `consequence` at a limited rate. A refusal stands until a broker gives another answer.
     pub(super) fn failed(&self, error: &Error, broker: Option<&str>, consequence: &str) {
-        use ErrorCode::{Exists, Forbidden, Invalid, TooLarge, Unauthenticated};
-        let is_refusal = matches!(error.code(), Some(Unauthenticated | Forbidden | Invalid | Exists | TooLarge));
+        use ErrorCode::{Exists, Forbidden, Invalid, TooLarge, Unauthenticated, Unsupported};
+        let is_refusal = matches!(error.code(), Some(Unauthenticated | Forbidden | Invalid | Exists | TooLarge | Unsupported));
         let is_reported = self.update(|status| {
             if status.state != SubscriberState::Refused || error.code().is_some() {
                 status.state = if is_refusal { SubscriberState::Refused } else { SubscriberState::Connecting };

@@ -19,7 +19,6 @@ use super::health::{Monitor, SubscriberHealth};
 use super::hung::Hung;
 use super::limit::Share;
 use super::listening::ListenOptions;
-use super::old_broker;
 use super::process::{Process, Slots};
 use super::reachability;
 use super::registration::Registration;
@@ -90,7 +89,7 @@ impl HQueueSubscriber {
     }
 
     /// Connects to the brokers that own the partitions, and receives pushes on those connections. The subscriber then needs neither a
-    /// port nor a certificate of its own. Requires brokers of version 0.1.1 or later.
+    /// port nor a certificate of its own.
     ///
     /// Its listeners may run for the subscription's `max-run-time` instead of the call timeout, even across a broker restart.
     #[must_use]
@@ -137,7 +136,7 @@ impl HQueueSubscriber {
     }
 
     /// Chooses which messages a new subscriber consumes in parallel. It sets the [option](Self::option) `ordering`, so an existing
-    /// subscriber keeps its stored ordering, except on a broker before 0.1.2.
+    /// subscriber keeps its stored ordering.
     ///
     /// An attached subscriber follows the stored ordering. A listening one also keeps this ordering among the calls that it receives,
     /// and by default never overlaps the calls for one partition. If its code sets the option `concurrency-per-key` or `keyless`, it follows
@@ -182,7 +181,7 @@ impl HQueueSubscriber {
             return Err(Error::Invalid(format!("{count} connections: expected 1 to {most}")));
         }
         let in_code = self.options.get(DeliveryOrder::OPTION).map(|order| DeliveryOrder::of_option(order.as_bytes()));
-        // Every push names its ordering if the subscriber is attached, or if the brokers are new enough for these options.
+        // These options relax the ordering in a way that only the broker knows, and each push on a stream names the result.
         let follows_pushes =
             self.is_attached || ["concurrency-per-key", "keyless"].iter().any(|name| self.options.contains_key(*name));
         let order = (!follows_pushes).then(|| in_code.unwrap_or_default());
@@ -219,8 +218,8 @@ impl HQueueSubscriber {
             Some(self.start_listening(running, ready).await?)
         };
         registered.await.map_err(|_| Error::Unreachable("the subscriber stopped before it was registered".to_owned()))??;
-        old_broker::store_ordering(&self.hqueue.admin(), &running.monitor, &self.options).await?;
-        if let Some(share) = &running.consumer.share {
+        // Only the pushes of a listening subscriber have a call timeout.
+        if let Some(share) = running.consumer.share.as_ref().filter(|_| !self.is_attached) {
             share.read_call_timeout(&self.hqueue.admin(), &self.queue, &self.subscription.name).await;
         }
         Ok(bound)
@@ -251,13 +250,13 @@ impl HQueueSubscriber {
                 "an attached subscriber has no listen address, advertised address or certificate".to_owned(),
             ));
         }
-        let process = self.process.clone().unwrap_or_else(|| Process::new(Vec::new()));
+        let process = self.process.clone().unwrap_or_else(Process::new);
         let registration = process.identify(self.slots, self.registration());
         let args = AttachArgs { queue_name: self.queue.clone().into_bytes(), registration, consumer_id: consumer_id() };
         let (brokers, credentials, connect_timeout) = self.hqueue.dial_settings();
         let (consumer, leave) = (Arc::clone(&running.consumer), running.leave.clone());
         let monitor = Arc::clone(&running.monitor);
-        let attachment = Attachment { brokers, credentials, connect_timeout, args, process, consumer, monitor, leave };
+        let attachment = Attachment { brokers, credentials, connect_timeout, args, consumer, monitor, leave };
         running.registration.spawn(running.essential(attachment.start(&self.hqueue.hub, ready, running.abort.clone())?));
         Ok(())
     }

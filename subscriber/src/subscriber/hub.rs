@@ -62,7 +62,7 @@ fn start_thread() -> io::Result<mpsc::UnboundedSender<Job>> {
 pub(super) struct Connections(RefCell<HashMap<String, Rc<tokio::sync::Mutex<Channels>>>>);
 
 impl Connections {
-    /// Returns a channel, or a whole connection if the subscriber is the only one or the broker has no channels.
+    /// Returns a channel, or a whole connection if the subscriber is the only one.
     pub(super) async fn open(
         self: &Rc<Self>,
         address: &str,

@@ -75,9 +75,8 @@ impl Job {
         };
         let progress = Arc::clone(&self.delivery.progress);
         let running = progress.close().checked_sub(1).and_then(|index| self.messages.get(index));
-        let last_attempt_of = running
-            .filter(|_| self.delivery.is_last_attempt == Some(true))
-            .map(|message| String::from_utf8_lossy(&message.topic).into_owned());
+        let last_attempt_of =
+            running.filter(|_| self.delivery.is_last_attempt).map(|message| String::from_utf8_lossy(&message.topic).into_owned());
         Orphan {
             name,
             abandoned: self.delivery.abandoned.clone(),

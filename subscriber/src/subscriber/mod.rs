@@ -13,7 +13,6 @@ mod hung;
 mod job;
 mod limit;
 mod listening;
-mod old_broker;
 mod orphans;
 mod outbox;
 mod overdue;

@@ -28,7 +28,7 @@ const REPORT_WINDOW: Duration = Duration::from_secs(5);
 const MAX_ATTACH_BYTES: usize = 1023 << 10;
 
 /// What a stream's registration has told the broker.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Registered {
     jobs: BTreeSet<i64>,
     unconfirmed_version: u64,

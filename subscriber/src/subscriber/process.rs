@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_protocol::generated::{TRegistration, TTask};
-use tokio_util::sync::CancellationToken;
+use hqueue_protocol::generated::TRegistration;
 
 use super::sequencer::Sequencer;
 
@@ -17,22 +16,13 @@ pub(crate) enum Slots {
 #[derive(Debug)]
 pub(crate) struct Process {
     main_worker_id: String,
-    /// The tasks that the main attachment does not list.
-    pub(super) tasks_with_slots: Vec<TTask>,
     /// A job that was given up holds its key against the jobs of all tasks.
     pub(super) sequencer: Arc<Sequencer>,
-    /// Cancelled when a broker has accepted a list of tasks.
-    pub(crate) broker_knows_tasks: CancellationToken,
 }
 
 impl Process {
-    pub(crate) fn new(tasks_with_slots: Vec<TTask>) -> Arc<Self> {
-        Arc::new(Self {
-            main_worker_id: worker_id(),
-            tasks_with_slots,
-            sequencer: Arc::default(),
-            broker_knows_tasks: CancellationToken::new(),
-        })
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self { main_worker_id: worker_id(), sequencer: Arc::default() })
     }
 
     /// Adds the worker ids to an attachment's registration.

@@ -26,6 +26,7 @@ pub(super) const SLOW: Duration = Duration::from_millis(200);
 pub(super) struct Pushes {
     pub(super) outbox: Arc<Outbox>,
     consumer: Arc<Consumer>,
+    /// `None` for a listening subscriber.
     pub(super) worker: Option<Worker>,
     state: Mutex<State>,
 }
@@ -49,12 +50,14 @@ struct State {
 }
 
 impl Pushes {
-    pub(super) fn new(consumer: &Arc<Consumer>, worker: Option<Worker>, registered: Registered) -> Arc<Self> {
+    pub(super) fn of_worker(consumer: &Arc<Consumer>, worker: Worker, registered: Registered) -> Arc<Self> {
         let outbox = Arc::default();
-        if worker.is_some() {
-            consumer.orphans.lock().introduce(&outbox, registered);
-        }
-        Arc::new(Self { outbox, consumer: Arc::clone(consumer), worker, state: Mutex::default() })
+        consumer.orphans.lock().introduce(&outbox, registered);
+        Arc::new(Self { outbox, consumer: Arc::clone(consumer), worker: Some(worker), state: Mutex::default() })
+    }
+
+    pub(super) fn of_listener(consumer: &Arc<Consumer>) -> Arc<Self> {
+        Arc::new(Self { outbox: Arc::default(), consumer: Arc::clone(consumer), worker: None, state: Mutex::default() })
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -183,7 +186,7 @@ impl Pushes {
         for id in cancelled {
             if let Some(job) = state.awaited.remove(id) {
                 self.abandon(&job);
-                // Any other listener may finish, or one that is slower than the call timeout would never succeed.
+                // A listening subscriber's call may finish, or one that is slower than the call timeout would never succeed.
                 if let Some(worker) = &self.worker {
                     if job.delivery.progress.close() > 0 {
                         worker.note_cancelled(&job.orphan(), &self.consumer);

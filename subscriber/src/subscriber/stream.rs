@@ -25,12 +25,7 @@ const MAX_SILENCE: Duration = Duration::from_secs(2 * 3600);
 /// Who opened the stream.
 #[derive(Debug)]
 pub(super) enum Role {
-    Attached {
-        heartbeat: Duration,
-        /// `None` if the broker does not know the worker protocol.
-        worker: Option<Worker>,
-        registered: Registered,
-    },
+    Attached { heartbeat: Duration, worker: Worker, registered: Registered },
     Listening,
 }
 
@@ -45,12 +40,11 @@ pub(super) async fn serve(
     let is_attached = matches!(role, Role::Attached { .. });
     let (heartbeat, silence, pushes) = match role {
         Role::Attached { heartbeat, worker, registered } => {
-            (heartbeat, heartbeat * MISSED_HEARTBEATS, Pushes::new(consumer, worker, registered))
+            (heartbeat, heartbeat * MISSED_HEARTBEATS, Pushes::of_worker(consumer, worker, registered))
         }
-        Role::Listening => (Duration::MAX, MAX_SILENCE, Pushes::new(consumer, None, Registered::default())),
+        Role::Listening => (Duration::MAX, MAX_SILENCE, Pushes::of_listener(consumer)),
     };
     let (mut reader, mut writer) = stream.split();
-    let is_worker = pushes.worker.is_some();
     let mut served = Served { pushes, pushed: Notify::new(), has_sent_detach: AtomicBool::new(false), is_detached: false };
     let leaving = async {
         leave.cancelled().await;
@@ -65,7 +59,7 @@ pub(super) async fn serve(
         biased;
         ended = served.read(&mut reader, silence, on_owners) => ended,
         ended = served.write(&mut writer, heartbeat) => ended,
-        never = served.sweep(), if is_worker => never,
+        never = served.sweep(), if is_attached => never,
         never = leaving => never,
     };
     served.is_detached = ended.is_ok() && served.has_sent_detach.load(Ordering::Relaxed);

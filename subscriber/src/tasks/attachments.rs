@@ -1,11 +1,7 @@
 //! A worker's subscribers: the main one, and another for each task with slots of its own.
-//!
-//! Each lists only its own tasks but has all handlers, because a broker before 0.1.4 ignores the list. On such a broker only the main
-//! one starts, and the others follow when the broker is upgraded.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
-use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
 use tokio_util::sync::CancellationToken;
@@ -18,7 +14,6 @@ use crate::subscriber::{Process, Slots};
 use crate::{DeliveryOrder, Error, HQueue, HQueueSubscriber, Listeners, Position, SubscriberHealth, Subscription};
 
 pub(super) struct Attachments {
-    process: Arc<Process>,
     main: HQueueSubscriber,
     additional: Vec<HQueueSubscriber>,
 }
@@ -33,7 +28,7 @@ impl Attachments {
     ) -> Self {
         let without_slots = dispatcher.tasks_without_slots();
         let with_slots = dispatcher.tasks_with_slots();
-        let process = Process::new(with_slots.iter().map(|(task, _)| task.clone()).collect());
+        let process = Process::new();
         let listeners = Listeners::one(dispatcher);
         let create = |slots, tasks, limit: Option<NonZeroU16>| {
             let client = limit.into_iter().fold(client.clone(), HQueue::limit_listeners);
@@ -47,7 +42,7 @@ impl Attachments {
         };
         let main = create(Slots::Main, without_slots, concurrency);
         let additional = with_slots.into_iter().map(|(task, count)| create(Slots::OfTask, vec![task], Some(count))).collect();
-        Self { process, main, additional }
+        Self { main, additional }
     }
 
     pub(super) async fn start_main(
@@ -59,9 +54,7 @@ impl Attachments {
         Ok(self.main.health())
     }
 
-    /// Does not complete until the main subscriber has reached a broker that knows tasks.
     pub(super) async fn start_additional(&mut self, connection: &Connection, ending: &CancellationToken) -> Result<(), Error> {
-        self.process.broker_knows_tasks.cancelled().await;
         try_join_all(self.additional.iter_mut().map(|subscriber| start(connection, subscriber, ending))).await?;
         Ok(())
     }

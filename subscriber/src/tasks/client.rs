@@ -158,8 +158,6 @@ impl Tasks {
     /// ever started.
     ///
     /// A scheduled job needs the `produce` grant, a due one `consume`, and a dead one that is being retried `admin`.
-    ///
-    /// A broker up to 0.1.5 cannot cancel by id, which also gives `WrongState`.
     pub async fn cancel_job(&self, job_id: &str) -> Result<bool, Error> {
         match &self.recording {
             Some(recording) => recording.cancel_job(job_id),
@@ -170,8 +168,6 @@ impl Tasks {
     /// Reports what has become of the job with this [id](Published::job_id). Any process can ask, and the `produce` grant is enough.
     ///
     /// Unlike an enqueue, it does not create a missing queue.
-    ///
-    /// A broker before 0.1.5 gives [`Error::Protocol`].
     pub async fn status(&self, job_id: &str) -> Result<JobStatus, Error> {
         match &self.recording {
             Some(recording) => Ok(recording.status(job_id)),

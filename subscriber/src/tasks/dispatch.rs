@@ -6,14 +6,18 @@ use std::fmt;
 use std::num::NonZeroU16;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hqueue_protocol::generated::TTask;
 use serde::de::DeserializeOwned;
 
 use super::policy::Policy;
-use super::{Job, Task, argument, fallback};
+use super::{Job, Task, argument};
 use crate::listener::catch_panic;
 use crate::{ConsumeError, Error, Message, MessageListener, trace};
+
+/// The broker sends a worker only the tasks that it has listed. Should another job arrive, this delay keeps its retries from spinning.
+const UNKNOWN_TASK_DELAY: Duration = Duration::from_secs(5);
 
 /// The result of a handler. A boxed [`ConsumeError`] defers or rejects the job, and any other error is a failure.
 ///
@@ -88,23 +92,36 @@ impl MessageListener for Dispatcher {
 
     async fn consume(&self, message: &Message) -> Result<(), ConsumeError> {
         let Some((task, handler)) = str::from_utf8(&message.topic).ok().and_then(|name| self.handlers.get_key_value(name)) else {
-            return Err(fallback::defer_unknown(message));
+            // A deferral costs no attempt, so the job stays until a worker that has its task takes it.
+            let reason = format!("unknown task {}", String::from_utf8_lossy(&message.topic));
+            return Err(ConsumeError::retry_after(reason, UNKNOWN_TASK_DELAY));
         };
         if !message.value.is_empty() && !argument::is_object(&message.value) {
             return Err(ConsumeError::rejected("the value is not a JSON object"));
         }
         let job = Job::new(task, message);
-        let run = async {
-            let Err(error) = job.clone().scope(catch_panic(self.run(handler, job.clone()))).await else { return Ok(()) };
-            trace::record(&error);
-            Err(ConsumeError::from_listener(&error))
-        };
-        fallback::limit_attempts(&job, handler.policy.max_attempts, run).await
+        let Err(error) = job.clone().scope(catch_panic(self.run(handler, job))).await else { return Ok(()) };
+        trace::record(&error);
+        Err(ConsumeError::from_listener(&error))
     }
 }
 
 impl fmt::Debug for Dispatcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.handlers.keys()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::MessageId;
+
+    #[tokio::test]
+    async fn a_job_of_an_unknown_task_is_deferred() {
+        let mut dispatcher = Dispatcher::default();
+        dispatcher.add(&Task::<()>::new("mail").max_attempts(1), |()| async { Ok(()) }).unwrap();
+        let job = Message { partition: 0, id: MessageId::MIN, topic: "sms".into(), value: "{}".into(), headers: Vec::new() };
+        assert_eq!(dispatcher.consume(&job).await, Err(ConsumeError::retry_after("unknown task sms", UNKNOWN_TASK_DELAY)));
     }
 }

@@ -31,7 +31,6 @@ mod client;
 mod connection;
 mod dispatch;
 mod environment;
-mod fallback;
 mod job;
 mod many;
 mod new_job;

@@ -57,7 +57,7 @@ struct Kept {
 }
 
 impl Kept {
-    /// Warns once about each stored rule that differs. A broker before 0.1.6 cannot compare them.
+    /// Warns once about each stored rule that differs.
     async fn compare(&mut self, admin: &Admin, queue: &str, handle: Option<String>) {
         if handle == self.compared {
             return;
@@ -72,8 +72,8 @@ impl Kept {
             time_zone: rule.time_zone.unwrap_or_default(),
             every_ms: rule.every_ms.unwrap_or_default(),
         };
-        let stored = match admin.call_if_supported::<rpc::CompareSchedule>(&args).await {
-            Ok(stored) => stored.unwrap_or_default(),
+        let stored = match admin.call::<rpc::CompareSchedule>(&args).await {
+            Ok(stored) => stored,
             Err(error) => return tracing::debug!(queue, task, reason = error.to_string(), "cannot compare a schedule"),
         };
         if !stored.is_empty() && stored != self.difference {

@@ -18,7 +18,7 @@ use crate::Error;
 /// The argument must serialize as a JSON object, as a struct with named fields does. Use `()` for a task without one.
 ///
 /// The broker applies the policy of the worker that gets a job. Each time in it is from 1 ms to 365 days, or else handling or enqueueing the
-/// task fails. On a broker before 0.1.4, only [`max_attempts`](Self::max_attempts) has an effect, and it can only lower the limit.
+/// task fails.
 pub struct Task<A> {
     name: &'static str,
     pub(super) policy: Policy,

@@ -19,4 +19,5 @@ mod subscribers;
 mod support;
 mod tasks;
 mod traces;
+mod unsupported;
 mod zookeeper;

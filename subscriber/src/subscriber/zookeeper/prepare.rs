@@ -34,7 +34,7 @@ impl SubscriberZooKeeper {
         store.check_registration_fits(queue, &wanted.name, &partitions)?;
         let args = PrepareSubscriberArgs { queue_name: args.queue_name, registration: request.clone() };
         let prepared = match client.with_call_timeout(PREPARE_TIMEOUT).call::<PrepareSubscriber>(&args).await {
-            Err(error) if request.filter.is_none() && (error.is_unknown_method() || error.code() == Some(TErrorCode::FAILED)) => {
+            Err(error) if request.filter.is_none() && error.code() == Some(TErrorCode::FAILED) => {
                 prepare_directly(client, store, queue, wanted, partitions).await?;
                 TPrepared::new(request.topics.clone(), request.partitions.clone(), None, None)
             }
@@ -48,7 +48,7 @@ impl SubscriberZooKeeper {
     }
 }
 
-/// Does the work of a broker that is too old for `prepareSubscriber`, or that cannot read the subscription's record.
+/// Does the work of a broker that cannot read the subscription's record.
 async fn prepare_directly(
     client: &RpcClient,
     store: &MetadataStore,

@@ -88,15 +88,6 @@ impl Backlog {
         self.offer(now, Some);
     }
 
-    /// Takes back the jobs of a call whose method the broker does not know.
-    pub(super) fn take_back(&mut self, jobs: Vec<Job>) {
-        for job in jobs {
-            job.ticket.end_try(Err(Error::NotSent("not sent, because earlier jobs took too long (timeout)".to_owned())));
-            self.held.push(job);
-        }
-        self.release();
-    }
-
     /// Settles each job of a try that started at `began`, or keeps it for another.
     pub(super) fn conclude(&mut self, jobs: Vec<Job>, outcomes: impl Iterator<Item = Result<Published, Error>>, began: Instant) {
         let now = Instant::now();
@@ -104,7 +95,7 @@ impl Backlog {
         let dice = fastrand::f64();
         for (mut job, outcome) in jobs.into_iter().zip(outcomes) {
             let pause = outcome.as_ref().err().and_then(|error| self.pause_after(&mut job, error, began, dice));
-            // A broker up to 0.1.4 takes a call for each named job.
+            // Jobs with the same key and name go one call after another, so a long run of them can outlast the retry time.
             if outcome.is_ok() && matches!(Way::of(&job, now), Way::Named { .. }) {
                 job.ticket.renew(now);
             }

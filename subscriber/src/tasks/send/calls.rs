@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::backlog::Backlog;
 use super::requests::patience_before_repeat;
 use crate::partition_of_key;
-use crate::put::{Job, LEGACY_FOR, PutArgs, owner_of};
+use crate::put::{Job, PutArgs, owner_of};
 
 /// A healthy partition answers sooner, even under load.
 pub(super) const SLOW_AFTER: Duration = Duration::from_millis(500);
@@ -59,8 +59,6 @@ pub(super) struct Call {
     pub(super) partition: i16,
     pub(super) began: Instant,
     pub(super) jobs: Vec<Job>,
-    /// Whether the broker is expected to know the method for several jobs.
-    pub(super) is_shared: bool,
     bytes: usize,
     /// A key and name is in a call only once, so that a repeat cannot undo a later job.
     names: HashSet<(Option<Bytes>, String)>,
@@ -73,8 +71,6 @@ pub(super) struct Calls {
     running: BTreeMap<(Way, i16, u64), Instant>,
     /// The call that has the jobs of each key. Two calls could overtake each other.
     keys: HashMap<OrderKey, u64>,
-    /// When a broker last lacked the method for several jobs.
-    lacked_at: BTreeMap<Way, Instant>,
     last_pick: Option<i16>,
 }
 
@@ -110,7 +106,7 @@ impl Calls {
         let key = order_key(&job);
         let bytes = PutArgs::message_len(&job.message) + job.options.as_deref().map_or(0, PutArgs::extra_for);
         let open = planned.iter_mut().rfind(|call| call.partition == partition && call.way == way);
-        let open = open.filter(|call| call.is_shared && call.jobs.len() < CALL_JOBS && call.bytes + bytes <= CALL_BYTES);
+        let open = open.filter(|call| call.jobs.len() < CALL_JOBS && call.bytes + bytes <= CALL_BYTES);
         let name = job.options.as_ref().and_then(|options| Some((job.key.clone(), options.naming.as_ref()?.name.clone())));
         let open = open.filter(|call| name.as_ref().is_none_or(|name| !call.names.contains(name)));
         let id = open.as_ref().map_or(self.last_id + 1, |call| call.id);
@@ -127,19 +123,9 @@ impl Calls {
             call.names.extend(name);
             call.jobs.push(job);
         } else {
-            let is_shared = self.lacked_at.get(&way).is_none_or(|at| now - *at >= LEGACY_FOR);
             self.last_id = id;
             self.running.insert((way, partition, id), now);
-            planned.push(Call {
-                id,
-                way,
-                partition,
-                began: now,
-                jobs: vec![job],
-                is_shared,
-                bytes,
-                names: HashSet::from_iter(name),
-            });
+            planned.push(Call { id, way, partition, began: now, jobs: vec![job], bytes, names: HashSet::from_iter(name) });
         }
         None
     }
@@ -169,8 +155,7 @@ impl Calls {
         !self.running.is_empty()
     }
 
-    pub(super) fn end(&mut self, call: &Call, is_unknown_method: bool) {
-        self.lacked_at.extend(is_unknown_method.then(|| (call.way, Instant::now())));
+    pub(super) fn end(&mut self, call: &Call) {
         self.running.remove(&(call.way, call.partition, call.id));
         self.keys.retain(|_, id| *id != call.id);
     }

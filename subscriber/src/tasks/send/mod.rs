@@ -148,10 +148,7 @@ impl Feeder {
     }
 
     fn receive(&mut self, (call, outcomes): Answer) {
-        self.calls.end(&call, outcomes.is_none());
-        match outcomes {
-            Some(outcomes) => self.backlog.conclude(call.jobs, outcomes.into_iter(), call.began),
-            None => self.backlog.take_back(call.jobs),
-        }
+        self.calls.end(&call);
+        self.backlog.conclude(call.jobs, outcomes.into_iter(), call.began);
     }
 }

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use super::calls::Call;
 use crate::put::{Job, MIN_TRY, PutArgs, read_outcomes};
-use crate::queue::call_publish;
 use crate::{Error, Published, Queue};
 
 /// A queue remembers an idempotency key for this long by default.
@@ -22,8 +21,7 @@ const NAMED_TRANSIT: Duration = Duration::from_secs(1);
 const ALWAYS: Duration = Duration::from_secs(366 * 86_400);
 
 type Outcomes = Vec<Result<Published, Error>>;
-/// There are no outcomes if the broker lacks the method for several jobs.
-pub(super) type Answer = (Call, Option<Outcomes>);
+pub(super) type Answer = (Call, Outcomes);
 
 /// How long after the start of a try that may have stored a job another one cannot store it twice.
 pub(super) fn repeatable_for(options: &PublishOptions, began: Instant) -> Duration {
@@ -61,11 +59,11 @@ pub(super) async fn send(queue: Queue, mut call: Call) -> Answer {
     if result.is_err() && Some(call.began.elapsed()) >= patience {
         call.jobs.iter_mut().for_each(|job| job.tries.silences += 1);
     }
-    let outcomes = result.unwrap_or_else(|error| Some(vec![Err(error); call.jobs.len()]));
+    let outcomes = result.unwrap_or_else(|error| vec![Err(error); call.jobs.len()]);
     (call, outcomes)
 }
 
-async fn exchange(client: &RpcClient, queue: &Queue, call: &Call) -> Result<Option<Outcomes>, Error> {
+async fn exchange(client: &RpcClient, queue: &Queue, call: &Call) -> Result<Outcomes, Error> {
     let mut args = Vec::new();
     let mut namings = Vec::new();
     PublishPart::write_call_head(&mut args, queue.name().as_bytes(), call.jobs.len());
@@ -73,9 +71,6 @@ async fn exchange(client: &RpcClient, queue: &Queue, call: &Call) -> Result<Opti
         // The broker places a key, because it recognizes a repeat even after partitions were added.
         let partition = job.tries.partition.filter(|_| job.key.is_none());
         let mut request = queue.encode(std::slice::from_ref(&job.message), None, PutArgs::extra_for(options))?;
-        if !call.is_shared || (options.naming.is_some() && call.jobs.len() == 1) {
-            return Ok(Some(vec![Ok(call_publish(client, options, request.as_publish(partition, options), 1).await?)]));
-        }
         request.write_request(&mut args, partition, options);
         namings.extend(options.naming.as_deref().cloned());
     }
@@ -86,12 +81,9 @@ async fn exchange(client: &RpcClient, queue: &Queue, call: &Call) -> Result<Opti
         PublishNamedMany::NAME
     };
     args.push(0);
-    let body = match client.call_encoded(method, args.into()).await {
-        Err(error) if error.is_unknown_method() => return Ok(None),
-        body => body?,
-    };
+    let body = client.call_encoded(method, args.into()).await?;
     let outcomes = read_outcomes(&body, &vec![1; call.jobs.len()])?;
-    Ok(Some(outcomes.into_iter().map(|outcome| outcome.map_err(Error::refused)).collect()))
+    Ok(outcomes.into_iter().map(|outcome| outcome.map_err(Error::refused)).collect())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A proxy in front of a broker that can lose or withhold a reply.
+//! A proxy in front of a broker that can lose or withhold a reply, or answer that a method is unknown.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -13,6 +13,7 @@ use super::{Broker, eventually};
 enum Fault {
     Close,
     Withhold,
+    UnknownMethod,
 }
 
 /// It ends with the test's runtime.
@@ -45,6 +46,11 @@ impl Lossy {
         eventually("the reply", || async { self.0.lock().unwrap().is_none() })
     }
 
+    /// Replaces the next reply to this method with the exception for an unknown method.
+    pub fn deny_method(&self, method: &'static str) {
+        self.plan(method, Fault::UnknownMethod);
+    }
+
     fn plan(&self, method: &'static str, fault: Fault) {
         assert_eq!(self.0.lock().unwrap().replace((method, fault)), None, "the previous reply has not come");
     }
@@ -61,8 +67,10 @@ impl Lossy {
                 match fault {
                     Some((_, Fault::Close)) => return Ok(()),
                     Some((_, Fault::Withhold)) => return std::future::pending().await,
-                    None => to_client.write_all(&[&length.to_be_bytes(), &frame[..]].concat()).await?,
+                    Some((_, Fault::UnknownMethod)) => frame = unknown_method(&frame),
+                    None => {}
                 }
+                to_client.write_all(&[&(frame.len() as u32).to_be_bytes(), &frame[..]].concat()).await?;
             }
         };
         tokio::select! {
@@ -70,4 +78,10 @@ impl Lossy {
             ended = reply => ended,
         }
     }
+}
+
+/// An exception of type 1 without a message, with the name and the sequence number of `reply`.
+fn unknown_method(reply: &[u8]) -> Vec<u8> {
+    let name_len = u32::from_be_bytes(reply[4..8].try_into().unwrap()) as usize;
+    [b"\x80\x01\0\x03", &reply[4..12 + name_len], b"\x08\0\x02\0\0\0\x01\0"].concat()
 }
