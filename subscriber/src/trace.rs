@@ -1,12 +1,9 @@
 //! The reason and the trace of a listener's error, which the broker shows with the attempt.
 
 use std::any::Any;
-use std::borrow::Cow;
 use std::error::Error;
 use std::fmt::Display;
 use std::iter::successors;
-
-use hqueue_protocol::text::shortened;
 
 use crate::delivery::Delivery;
 
@@ -15,6 +12,8 @@ const MAX_BYTES: usize = 4096;
 /// Ends a chain of sources that is a cycle.
 const MAX_CAUSES: usize = 256;
 const GAP: &str = "\n...\n";
+/// Precedes each cause in a reason. The broker hides what follows it from the grant `monitor` and from its log.
+const CAUSED_BY: &str = "; caused by: ";
 
 /// Adds the error's causes, if it has any, to the result of the current push. The first trace of a push stays.
 pub(crate) fn record<E: Display + 'static>(error: &E) {
@@ -25,31 +24,19 @@ pub(crate) fn record<E: Display + 'static>(error: &E) {
     }
 }
 
-/// Details are opt-in, because programs compare reasons, and the grant `monitor` can read them.
-fn wants_details() -> bool {
-    std::env::var_os("HQUEUE_ERROR_DETAILS").is_some_and(|value| value == "1")
-}
-
-pub(crate) fn reason<E: Display + 'static>(error: &E) -> String {
-    if wants_details() { detailed_reason(error) } else { error.to_string() }
-}
-
-/// Keeps the start of a long reason. With details, it also keeps the end, which often says why.
-pub(crate) fn fit_reason(reason: &str, max_bytes: usize) -> Cow<'_, str> {
-    if reason.len() <= max_bytes || wants_details() {
-        return shortened(reason, max_bytes);
-    }
-    Cow::Borrowed((0..=max_bytes).rev().find_map(|end| reason.get(..end)).unwrap_or_default())
-}
-
 /// The error's text, followed by each cause that it does not quote.
-fn detailed_reason<E: Display + 'static>(error: &E) -> String {
+pub(crate) fn reason<E: Display + 'static>(error: &E) -> String {
+    let add = |text: String, cause: String| if text.contains(&cause) { text } else { format!("{text}{CAUSED_BY}{cause}") };
     let text = error.to_string();
-    let Some(sources) = sources(error) else {
-        // Not every alternate format is a list of causes.
-        return Some(format!("{error:#}")).filter(|detailed| detailed.starts_with(&text)).unwrap_or(text);
-    };
-    sources.fold(text, |text, cause| if text.contains(&cause) { text } else { format!("{text}; caused by: {cause}") })
+    match sources(error) {
+        Some(sources) => sources.fold(text, add),
+        None => alternate_causes(error, &text).into_iter().fold(text, add),
+    }
+}
+
+/// What the alternate format adds to `text`, as `anyhow` does with `: cause`. A format that changes the text is not a list of causes.
+fn alternate_causes(error: &impl Display, text: &str) -> Option<String> {
+    Some(format!("{error:#}").strip_prefix(text)?.trim_start_matches(':').trim().to_owned())
 }
 
 fn causes<E: Display + 'static>(error: &E) -> Option<String> {
@@ -111,13 +98,14 @@ mod tests {
     }
 
     #[test]
-    fn a_detailed_reason_has_each_cause_once() {
-        let boxed = |error: Box<dyn Error + Send + Sync>| detailed_reason(&error);
+    fn a_reason_has_each_cause_once() {
+        let boxed = |error: Box<dyn Error + Send + Sync>| reason(&error);
         assert_eq!(boxed(Outer(std::io::Error::other("refused")).into()), "cannot send; caused by: refused");
         assert_eq!(boxed(Outer(std::io::Error::other("cannot send")).into()), "cannot send");
         assert_eq!(boxed(Outer(std::io::Error::other(Cycle)).into()), "cannot send; caused by: again");
-        assert_eq!(detailed_reason(&Report), "cannot send: refused");
-        assert_eq!(detailed_reason(&serde_json::json!([1])), "[1]");
+        assert_eq!(reason(&Report), "cannot send; caused by: refused");
+        assert_eq!(reason(&serde_json::json!([1])), "[1]");
+        assert_eq!(reason(&"cannot send"), "cannot send");
     }
 
     #[test]

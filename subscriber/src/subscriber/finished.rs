@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use hqueue_protocol::generated::{TFinishedJobs, TPushFailure};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::text::shortened;
 
 use super::frames::Answer;
 use crate::consume_error::{BatchError, ConsumeError};
-use crate::trace::fit_reason;
 
 /// Keeps a list to a few megabytes.
 const MAX_IDS: usize = 100_000;
@@ -64,7 +64,7 @@ impl Failure {
             ConsumeError::Busy | ConsumeError::Unavailable(_) | ConsumeError::RetryAfter { .. } => return None,
         };
         let attempt = if *consumed == 0 { i32::try_from(first_attempt).ok()? } else { 1 };
-        Some(Self { kind, attempt, reason: fit_reason(reason, MAX_REASON_BYTES).into_owned() })
+        Some(Self { kind, attempt, reason: shortened(reason, MAX_REASON_BYTES).into_owned() })
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use hqueue_protocol::generated::{TFinishedJobs, TMessageID, TPushFailure, TRunningJob};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::text::shortened;
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encode, Encoding, Kind, WireError, skip};
 use tokio_util::sync::CancellationToken;
@@ -14,7 +15,6 @@ use super::sequencer::DeliveryOrder;
 use crate::consume_error::{BatchError, ConsumeError};
 use crate::delivery::Delivery;
 use crate::message::Message;
-use crate::trace::fit_reason;
 
 /// The broker keeps no more.
 const MAX_REASON_BYTES: usize = 1024;
@@ -294,7 +294,7 @@ fn write_failure(out: &mut Vec<u8>, error: &ConsumeError, trace: Option<&str>) {
         ConsumeError::Rejected(reason) => (TPushFailure::REJECTED, reason.as_str()),
     };
     number(out, 3, Kind::I32, failure.0.into());
-    string(out, 4, fit_reason(reason, MAX_REASON_BYTES).as_bytes());
+    string(out, 4, shortened(reason, MAX_REASON_BYTES).as_bytes());
     if let ConsumeError::RetryAfter { delay, .. } = error {
         number(out, 5, Kind::I64, millis(*delay));
     }

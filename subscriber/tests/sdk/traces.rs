@@ -3,11 +3,11 @@
 use std::error::Error;
 
 use hqueue::tasks::{Task, Tasks};
-use hqueue::{HQueue, Listeners, Message, Position, Subscription};
+use hqueue::{ConsumeError, HQueue, Listeners, Message, Position, Subscription};
 use hqueue_protocol::generated::TAttemptQuery;
 use hqueue_protocol::rpc::{ListAttempts, ListAttemptsArgs};
 
-use crate::support::{Broker, eventually};
+use crate::support::{Broker, consumed, eventually};
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot send")]
@@ -24,11 +24,11 @@ async fn expect_trace(client: &HQueue, subscriber: &str) {
     eventually("an attempt", || async { attempt().await.is_some() }).await;
     let attempt = attempt().await.unwrap();
     assert_eq!(attempt.trace.as_deref(), Some("cannot send\ncaused by: refused"));
-    assert_eq!(attempt.error.as_deref(), Some("cannot send"));
+    assert_eq!(attempt.error.as_deref(), Some("cannot send; caused by: refused"));
 }
 
 #[tokio::test]
-async fn a_failed_listener_and_a_rejected_task_send_their_causes() {
+async fn a_failed_listener_and_a_failed_task_send_their_causes() {
     const SEND: Task<()> = Task::new("send").max_attempts(1);
     let mut broker = Broker::start().await;
     let client = broker.connect().await;
@@ -41,5 +41,21 @@ async fn a_failed_listener_and_a_rejected_task_send_their_causes() {
         client.queue("q").unwrap().create_subscriber(subscription, Listeners::one(|_: &Message| fail())).attach();
     subscriber.start().await.unwrap();
     client.run(expect_trace(&client, "s")).await.unwrap();
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn a_long_error_keeps_both_ends() {
+    const SEND: Task<()> = Task::new("send");
+    let mut broker = Broker::start().await;
+    let client = broker.connect().await;
+    let tasks = Tasks::with_client("q", &client);
+    tasks.enqueue(&SEND, &()).await.unwrap();
+    let reject = |()| async { Err(ConsumeError::rejected(format!("query{}cause", "€".repeat(1000))).into()) };
+    tasks.worker().handle(&SEND, reject).unwrap().run(consumed(&client, "q", "tasks")).await.unwrap();
+
+    let letters = client.queue("q").unwrap().dead_letters("tasks").await.unwrap().next_batch(1).await.unwrap();
+    let error = &letters[0].last_error;
+    assert!(error.contains("query€") && error.contains("€…€") && error.ends_with("€cause"), "{error}");
     broker.stop().await;
 }
