@@ -21,6 +21,8 @@ pub struct DeadLetter {
     pub attempts: u32,
     /// The error of the last attempt.
     pub last_error: String,
+    /// The stack trace of the last attempt, if its consumer sent one.
+    pub trace: Option<String>,
     /// When it became a dead letter, in milliseconds since 1970 UTC.
     pub since_ms: i64,
 }
@@ -31,6 +33,7 @@ impl DeadLetter {
     pub fn from_message(message: &Message) -> Option<Self> {
         let header = |name: &str| message.headers.iter().find(|(n, _)| n == name).map(|(_, value)| value.clone());
         let text = |name: &str| header(name).and_then(|value| String::from_utf8(value.to_vec()).ok());
+        let lossy_text = |name: &str| header(name).map(|value| String::from_utf8_lossy(&value).into_owned());
         let original = Message {
             partition: text("hq-partition")?.parse().ok()?,
             id: text("hq-id")?.parse().ok()?,
@@ -41,7 +44,8 @@ impl DeadLetter {
         Some(Self {
             message: original,
             attempts: text("hq-attempts").and_then(|n| n.parse().ok()).unwrap_or_default(),
-            last_error: header("hq-error").map(|e| String::from_utf8_lossy(&e).into_owned()).unwrap_or_default(),
+            last_error: lossy_text("hq-error").unwrap_or_default(),
+            trace: lossy_text(TRACE_HEADER),
             since_ms: message.id.timestamp,
         })
     }
@@ -84,28 +88,18 @@ impl DeadLetters {
 
     /// Returns the next dead letters, up to the given number. Empty at the end.
     pub async fn next_batch(&mut self, most: usize) -> Result<Vec<DeadLetter>, Error> {
-        Ok(self.next_batch_with_traces(most).await?.into_iter().map(|(letter, _)| letter).collect())
-    }
-
-    /// Like [`next_batch`](Self::next_batch), with the stack trace of each letter's last failure if its consumer sent one.
-    pub async fn next_batch_with_traces(&mut self, most: usize) -> Result<Vec<(DeadLetter, Option<String>)>, Error> {
         let Some(scanner) = &mut self.scanner else { return Ok(Vec::new()) };
         loop {
             let messages = scanner.next_batch(most).await?;
             if messages.is_empty() {
                 return Ok(Vec::new());
             }
-            let letters: Vec<_> = messages.iter().filter_map(with_trace).collect();
+            let letters: Vec<_> = messages.iter().filter_map(DeadLetter::from_message).collect();
             if !letters.is_empty() {
                 return Ok(letters);
             }
         }
     }
-}
-
-fn with_trace(message: &Message) -> Option<(DeadLetter, Option<String>)> {
-    let trace = message.headers.iter().find(|(name, _)| name == TRACE_HEADER);
-    Some((DeadLetter::from_message(message)?, trace.map(|(_, text)| String::from_utf8_lossy(text).into_owned())))
 }
 
 /// The original partition and id, which identify a dead letter to redrive or drop.

@@ -47,7 +47,7 @@
 //!     let message = NewMessage::new("numbers", n.to_string()).header("made-by", "example");
 //!     let _ = producer.enqueue(Target::Partition(0), message).await?;
 //! }
-//! producer.flush_checked(std::time::Duration::from_secs(30)).await?; // fails unless all of them are stored
+//! producer.flush().await?; // fails unless all of them are stored
 //! # Ok(()) }
 //! # let runtime = tokio::runtime::Runtime::new().unwrap();
 //! # runtime.block_on(async {

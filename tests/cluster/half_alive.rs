@@ -33,12 +33,13 @@ fn clients_follow(cluster: &Cluster, fail: impl FnOnce()) {
     let put = |value| run(["put", "q", "--topic", "t", "--partition", &number, "--connect", &url, value], b"").text().to_owned();
     put("before");
     assert!(subscriber.line().ends_with("\tbefore"));
+    let options = ProducerOptions { retry_for: FOLLOW_WITHIN, ..ProducerOptions::default() };
     let (puller, producer, unused) = runtime.block_on(async {
         let connect = async || HQueue::connect(&url).await.unwrap().queue("q").unwrap();
         let puller = connect().await.pull_consumer("p").unwrap();
         puller.begin(Position::Earliest).await.unwrap();
         puller.poll(&[partition], 1, Duration::ZERO).await.unwrap();
-        (puller, connect().await.producer_with_retries(ProducerOptions::default(), FOLLOW_WITHIN).unwrap(), connect().await)
+        (puller, connect().await.producer(options.clone()).unwrap(), connect().await)
     });
 
     fail();
@@ -49,7 +50,7 @@ fn clients_follow(cluster: &Cluster, fail: impl FnOnce()) {
             }
         };
         // Its first call goes to the broker that has failed.
-        let late = unused.producer_with_retries(ProducerOptions::default(), FOLLOW_WITHIN).unwrap();
+        let late = unused.producer(options.clone()).unwrap();
         let [early, late] = [&producer, &late].map(|p| p.put(Target::Partition(partition), NewMessage::new("other", "v")));
         let (early, late, ()) = tokio::time::timeout(FOLLOW_WITHIN, async { tokio::join!(early, late, pulled) }).await.unwrap();
         early.and(late).unwrap();

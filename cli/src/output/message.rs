@@ -65,7 +65,7 @@ fn to_json(Message { partition, id, topic, value, headers }: &Message) -> hqueue
 
 /// `PARTITION`, `ID`, `ATTEMPTS`, `LAST ERROR`, `TOPIC` and `VALUE` with tabs between them, or an object.
 pub(crate) fn write_dead_letter(out: &mut impl Write, style: Style, letter: &DeadLetter, trace: Option<&str>) -> io::Result<()> {
-    let DeadLetter { message, attempts, last_error, since_ms } = letter;
+    let DeadLetter { message, attempts, last_error, since_ms, .. } = letter;
     if style.format == Format::Text {
         let error = super::error_text(last_error);
         write_id_columns(out, style, message)?;

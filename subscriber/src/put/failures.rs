@@ -1,4 +1,4 @@
-//! Decides which checked flushes fail: the next one after a failure, and the next one of each caller whose message has failed.
+//! Decides which flushes fail: the next one after a failure, and the next one of each caller whose message has failed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

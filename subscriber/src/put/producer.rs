@@ -21,7 +21,7 @@ use super::{NewMessage, Placed, Target};
 use crate::error::Error;
 use crate::queue::Queue;
 
-/// A producer's batch and buffer limits.
+/// A producer's batch and buffer limits, and its retry time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerOptions {
     /// Maximum messages in a batch. Default 1000; 1 to 100,000.
@@ -33,11 +33,20 @@ pub struct ProducerOptions {
     /// Maximum unacknowledged bytes, including topics, headers and encoding overhead. Default 32 MiB; `batch_bytes` to 2 GiB. A
     /// larger message takes the whole allowance.
     pub pending_bytes: u32,
+    /// How long a batch is retried, counted from its first message. Default 60 s; at most [`Producer::MAX_RETRY_FOR`]. With zero, each
+    /// batch is sent once, as a plain put to the configured broker.
+    pub retry_for: Duration,
 }
 
 impl Default for ProducerOptions {
     fn default() -> Self {
-        Self { batch_messages: 1000, batch_bytes: 1 << 20, pending_messages: 20_000, pending_bytes: 32 << 20 }
+        Self {
+            batch_messages: 1000,
+            batch_bytes: 1 << 20,
+            pending_messages: 20_000,
+            pending_bytes: 32 << 20,
+            retry_for: Producer::DEFAULT_RETRY_FOR,
+        }
     }
 }
 
@@ -56,6 +65,10 @@ impl ProducerOptions {
             Self { pending_bytes: n, batch_bytes, .. } if (*n as usize) < *batch_bytes || *n > 1 << 31 => {
                 bad("pending_bytes", *n as usize, &format!("{batch_bytes} to 2147483648"))
             }
+            Self { retry_for, .. } if *retry_for > Producer::MAX_RETRY_FOR => Err(Error::Invalid(format!(
+                "the producer's retry_for is {retry_for:?}; expected at most {:?}",
+                Producer::MAX_RETRY_FOR
+            ))),
             _ => Ok(()),
         }
     }
@@ -68,7 +81,7 @@ impl ProducerOptions {
 /// batches are still sent, unless [`stop_on_failure`](Self::stop_on_failure) was called.
 ///
 /// Failed messages are logged, and so are those that are pending when the last clone or the runtime is dropped. Call
-/// [`close_checked`](Self::close_checked) before the process exits.
+/// [`close`](Self::close) or [`close_checked`](Self::close_checked) before the process exits.
 ///
 /// `std::process::exit` runs no destructors, so it loses the pending messages without a log line.
 #[derive(Clone, Debug)]
@@ -96,37 +109,25 @@ impl Drop for EndOnDrop {
 }
 
 impl Queue {
-    /// Creates a producer that batches the puts of many tasks, and retries each batch for up to a minute.
+    /// Creates a producer that batches the puts of many tasks, and retries each batch for [`ProducerOptions::retry_for`].
     pub fn producer(&self, options: ProducerOptions) -> Result<Producer, Error> {
-        self.producer_with_retries(options, Producer::DEFAULT_RETRY_FOR)
-    }
-
-    /// Creates a producer that retries each batch for `retry_for` (at most [`Producer::MAX_RETRY_FOR`]), counted from its first
-    /// message. With zero, it sends each batch once, as a plain put to the configured broker.
-    pub fn producer_with_retries(&self, options: ProducerOptions, retry_for: Duration) -> Result<Producer, Error> {
-        Producer::new(self.clone(), &options, retry_for)
+        Producer::new(self.clone(), &options)
     }
 }
 
 impl Producer {
-    /// How long [`Queue::producer`] retries a batch.
+    /// The default of [`ProducerOptions::retry_for`].
     pub const DEFAULT_RETRY_FOR: Duration = Duration::from_secs(60);
     /// Half the time for which a broker recognizes a repeated batch.
     pub const MAX_RETRY_FOR: Duration = Duration::from_millis(PRODUCER_EXPIRY_MS.unsigned_abs() / 2);
 
     /// Belongs to the runtime in which it was created.
-    pub(crate) fn new(queue: Queue, options: &ProducerOptions, retry_for: Duration) -> Result<Self, Error> {
+    fn new(queue: Queue, options: &ProducerOptions) -> Result<Self, Error> {
         options.check()?;
-        if retry_for > Self::MAX_RETRY_FOR {
-            return Err(Error::Invalid(format!(
-                "the producer's retry time is {retry_for:?}; expected at most {:?}",
-                Self::MAX_RETRY_FOR
-            )));
-        }
         let runtime =
             Handle::try_current().map_err(|_| Error::Invalid("a producer must be created inside a tokio runtime".to_owned()))?;
         let buffer = Arc::new(Buffer::new(&queue, options));
-        let sender = Sender::new(Arc::clone(&buffer), &queue, retry_for);
+        let sender = Sender::new(Arc::clone(&buffer), &queue, options.retry_for);
         let end = EndOnDrop(Arc::clone(&buffer), "the producer's task or runtime ended before they were acknowledged");
         let task = AbortOnDropHandle::new(runtime.spawn(async move {
             tokio::select! {
@@ -183,31 +184,32 @@ impl Producer {
 
     /// Waits until every pending put has succeeded or failed. New puts wait for the flush.
     ///
-    /// This returns `Ok` even if a put has failed. Use [`flush_checked`](Self::flush_checked) unless you await every [`PendingPut`].
-    pub async fn flush(&self) -> Result<(), Error> {
-        self.buffer.flush().await
-    }
-
-    /// Like [`flush`](Self::flush), but fails if a message has failed that the calling task enqueued since its own last checked flush,
-    /// or if any message has failed that no checked flush has reported. Futures that are joined within one task count as one caller.
+    /// It fails if a message has failed that the calling task enqueued since its own last flush, or if any message has failed that no
+    /// flush has reported. That includes a failure that [`put`](Self::put) or a [`PendingPut`] has already returned. Futures that are
+    /// joined within one task count as one caller.
     ///
-    /// After `timeout`, it fails with [`Error::Unknown`] and the puts continue. Cancel-safe: the next flush still reports their failures.
-    pub async fn flush_checked(&self, timeout: Duration) -> Result<(), Error> {
-        let flushed = time::timeout(timeout, self.flush()).await.map_err(|_| self.timed_out("flush", timeout))?;
+    /// Cancel-safe: the next flush still reports the failures.
+    pub async fn flush(&self) -> Result<(), Error> {
+        let flushed = self.buffer.flush().await;
         self.buffer.check().and(flushed)
     }
 
-    /// Stops accepting messages, and waits for the outcome of all pending puts. This returns `Ok` even if a put has failed.
-    pub async fn close(&self) -> Result<(), Error> {
-        self.buffer.close().await.inspect(|()| self.end(&Error::Closed))
+    /// Like [`flush`](Self::flush), but after `timeout` it fails with [`Error::Unknown`], and the puts continue.
+    pub async fn flush_checked(&self, timeout: Duration) -> Result<(), Error> {
+        time::timeout(timeout, self.flush()).await.map_err(|_| self.timed_out("flush", timeout))?
     }
 
-    /// Closes the producer, and reports failures like [`flush_checked`](Self::flush_checked). After `timeout`, it gives up on the pending
-    /// puts, logs their number, and fails with [`Error::Unknown`].
+    /// Stops accepting messages, waits for the outcome of all pending puts, and reports failures like [`flush`](Self::flush).
+    pub async fn close(&self) -> Result<(), Error> {
+        let closed = self.buffer.close().await.inspect(|()| self.end(&Error::Closed));
+        self.buffer.check().and(closed)
+    }
+
+    /// Like [`close`](Self::close), but after `timeout` it gives up on the pending puts, logs their number, and fails with
+    /// [`Error::Unknown`].
     pub async fn close_checked(&self, timeout: Duration) -> Result<(), Error> {
         let closed = time::timeout(timeout, self.close()).await.map_err(|_| self.timed_out("close", timeout));
-        let closed = closed.inspect_err(|error| self.end(error))?;
-        self.buffer.check().and(closed)
+        closed.inspect_err(|error| self.end(error))?
     }
 
     fn timed_out(&self, action: &str, timeout: Duration) -> Error {

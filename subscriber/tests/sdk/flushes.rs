@@ -13,18 +13,37 @@ async fn send(producer: &Producer, value: String) -> PendingPut {
 }
 
 #[tokio::test]
-async fn a_checked_flush_fails_for_its_own_task_although_another_has_reported_the_failure() {
+async fn a_flush_fails_for_its_own_task_although_another_has_reported_the_failure() {
     let mut broker = Broker::start().await;
     let producer = broker.queue("q", 1).await.producer(ProducerOptions::default()).unwrap();
     broker.connect().await.admin().disable_queue("q").await.unwrap();
     let _ = send(&producer, "refused".into()).await;
-    producer.flush().await.unwrap();
-    let flush = async |producer: Producer| producer.flush_checked(PATIENCE).await.map_err(|error| error.code());
+    let flush = async |producer: Producer| producer.flush().await.map_err(|error| error.code());
     let expected = [Err(Some(ErrorCode::WrongState)), Ok(())];
     for expected in expected {
         assert_eq!(tokio::spawn(flush(producer.clone())).await.unwrap(), expected);
     }
     assert_eq!([flush(producer.clone()).await, flush(producer).await], expected);
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn every_flush_and_close_reports_a_failed_message() {
+    let mut broker = Broker::start().await;
+    let queue = broker.queue("q", 1).await;
+    broker.connect().await.admin().disable_queue("q").await.unwrap();
+    let with_failure = async || {
+        let producer = queue.producer(ProducerOptions::default()).unwrap();
+        let _ = send(&producer, "refused".into()).await;
+        producer
+    };
+    let results = [
+        with_failure().await.flush().await,
+        with_failure().await.flush_checked(PATIENCE).await,
+        with_failure().await.close().await,
+        with_failure().await.close_checked(PATIENCE).await,
+    ];
+    assert_eq!(results.map(|result| result.unwrap_err().code()), [Some(ErrorCode::WrongState); 4]);
     broker.stop().await;
 }
 
@@ -74,7 +93,7 @@ async fn an_oversize_message_fails_alone_and_later_batches_stay_in_order() {
         pending.push((n, send(&producer, if n == 9 { "x".repeat(5 << 20) } else { n.to_string() }).await));
     }
     assert_eq!(pending.remove(9).1.placed().await.unwrap_err().code(), Some(ErrorCode::TooLarge));
-    producer.flush().await.unwrap();
+    assert_eq!(producer.flush().await.unwrap_err().code(), Some(ErrorCode::TooLarge));
     let mut scanner = queue.partition_scanner(0, Scan::all());
     for (n, pending) in pending {
         let (placed, stored) = (pending.placed().await.unwrap(), scanner.next().await.unwrap().unwrap());

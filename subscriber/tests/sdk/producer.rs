@@ -1,6 +1,7 @@
 //! The producer: many puts at once, in order, each with its own answer.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::support::Broker;
 use hqueue::{Error, ErrorCode, NewMessage, ProducerOptions, Scan, Target};
@@ -102,12 +103,13 @@ async fn close_waits_for_what_was_handed_over_and_drop_does_not_hang() {
 async fn a_broker_that_goes_away_is_an_error_for_everyone_who_waits() {
     let mut broker = Broker::start().await;
     let queue = broker.queue("q", 1).await;
-    let producer = queue.producer_with_retries(ProducerOptions::default(), std::time::Duration::from_millis(300)).unwrap();
+    let producer =
+        queue.producer(ProducerOptions { retry_for: Duration::from_millis(300), ..ProducerOptions::default() }).unwrap();
     producer.put(Target::Any, NewMessage::new("t", "v")).await.unwrap();
     broker.stop().await;
     let error = producer.put(Target::Any, NewMessage::new("t", "v")).await.unwrap_err();
     assert!(error.is_retryable(), "{error}");
-    producer.close().await.unwrap();
+    assert_eq!(producer.close().await, Err(error));
     let never_answered = queue.producer(ProducerOptions::default()).unwrap();
     let put = never_answered.put(Target::Any, NewMessage::new("t", "v"));
     assert!(matches!(tokio::time::timeout(hqueue::Producer::DEFAULT_RETRY_FOR / 2, put).await, Ok(Err(Error::Unreachable(_)))));
@@ -123,6 +125,7 @@ async fn options_have_limits() {
         (ProducerOptions { batch_bytes: 1, ..default() }, "batch_bytes is 1; expected 1024 to 16777216"),
         (ProducerOptions { pending_messages: 9, ..default() }, "pending_messages is 9; expected 1000 or more"),
         (ProducerOptions { pending_bytes: 5, ..default() }, "pending_bytes is 5; expected 1048576 to 2147483648"),
+        (ProducerOptions { retry_for: Duration::from_secs(301), ..default() }, "retry_for is 301s; expected at most 300s"),
     ] {
         let error = queue.producer(options).unwrap_err().to_string();
         assert!(error.contains(says), "{error}");

@@ -1,4 +1,4 @@
-//! The causes of an error reach the broker's list of attempts.
+//! The causes of an error reach the broker's list of attempts, and the dead letter.
 
 use std::error::Error;
 
@@ -34,7 +34,10 @@ async fn a_failed_listener_and_a_failed_task_send_their_causes() {
     let client = broker.connect().await;
     let tasks = Tasks::with_client("q", &client);
     tasks.enqueue(&SEND, &()).await.unwrap();
-    tasks.worker().handle(&SEND, |()| async { fail() }).unwrap().run(expect_trace(&client, "tasks")).await.unwrap();
+    tasks.worker().handle(&SEND, |()| async { fail() }).unwrap().run(consumed(&client, "q", "tasks")).await.unwrap();
+    expect_trace(&client, "tasks").await;
+    let letters = client.queue("q").unwrap().dead_letters("tasks").await.unwrap().next_batch(1).await.unwrap();
+    assert_eq!(letters[0].trace.as_deref(), Some("cannot send\ncaused by: refused"));
 
     let subscription = Subscription::new("s").from(Position::Earliest);
     let mut subscriber =

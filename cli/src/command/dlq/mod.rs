@@ -116,12 +116,12 @@ impl Dlq {
         let matches = self.filter.matcher()?;
         let (mut letters, mut has_any) = (hqueue.queue(&self.queue)?.dead_letters(&self.subscriber).await?, false);
         loop {
-            let batch = letters.next_batch_with_traces(BATCH).await?;
+            let batch = letters.next_batch(BATCH).await?;
             if batch.is_empty() {
                 break;
             }
-            for (letter, trace) in batch.iter().filter(|(letter, _)| matches(letter)) {
-                visit(letter, trace.as_deref())?;
+            for letter in batch.iter().filter(|letter| matches(letter)) {
+                visit(letter, letter.trace.as_deref())?;
             }
             has_any = true;
         }

@@ -132,7 +132,7 @@ impl Put {
                 target = Target::Partition(pick_partition(&queue).await?);
             }
         }
-        let producer = queue.producer_with_retries(ProducerOptions::default(), retry_for)?.stop_on_failure();
+        let producer = queue.producer(ProducerOptions { retry_for, ..ProducerOptions::default() })?.stop_on_failure();
         let (sender, receiver) = mpsc::channel(WAITING);
         let bar = match &source {
             Source::Reader(_, bar) => bar.clone(),
