@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-use ipnet::{IpNet, Ipv6Net};
+use ipnet::IpNet;
 use wildmatch::WildMatch;
 
 use super::public::is_public;
@@ -40,8 +40,13 @@ impl FromStr for AllowRule {
             return Ok(Self(Rule::Public));
         }
         let address = || text.parse::<IpAddr>().ok().map(|ip| ip.to_canonical().into());
-        if let Some(network) = parse_network(text).or_else(address) {
+        if let Some(network) = text.parse::<IpNet>().ok().or_else(address) {
             return Ok(Self(Rule::Network(network)));
+        }
+        if text.split_once('/').is_some_and(|(_, prefix)| prefix.parse::<u8>().is_ok()) {
+            return Err(format!(
+                "invalid network {text:?}: expected a CIDR without leading zeros, such as 10.0.0.0/8 or 2001:db8::/32"
+            ));
         }
         // `10.*` looks like a network, but would match `10.example.com`.
         let is_name = text.contains(|c: char| c.is_ascii_alphabetic());
@@ -52,29 +57,6 @@ impl FromStr for AllowRule {
             "invalid rule {text:?}: expected a CIDR (10.0.0.0/8), an IP address, a host pattern (*.example.com) or {PUBLIC_RULE}"
         ))
     }
-}
-
-fn parse_network(text: &str) -> Option<IpNet> {
-    let text = without_leading_zeros(text);
-    text.parse().ok().or_else(|| {
-        // Released versions also accept a `::` that stands for no group, as in `1:2:3:4::5:6:7:8/64`.
-        let (head, tail) = text.split_once("::")?;
-        let joined = if head.is_empty() { tail.to_owned() } else { format!("{head}:{tail}") };
-        joined.parse::<Ipv6Net>().ok().filter(|_| !joined.contains("::")).map(IpNet::V6)
-    })
-}
-
-/// Turns `192.168.001.000/24` into `192.168.1.0/24`. Released versions read such numbers as decimal, but `IpNet` refuses them.
-fn without_leading_zeros(network: &str) -> String {
-    let is_octet = |digits: &str| digits.len() <= 3 && digits.bytes().all(|byte| byte.is_ascii_digit());
-    let plain = |part: &str| {
-        let digits = part.trim_end_matches(['.', ':', '/']);
-        match digits.parse::<u8>() {
-            Ok(number) if is_octet(digits) => format!("{number}{}", &part[digits.len()..]),
-            _ => part.to_owned(),
-        }
-    };
-    network.split_inclusive(['.', ':', '/']).map(plain).collect()
 }
 
 impl fmt::Display for AllowRule {
@@ -242,28 +224,14 @@ mod tests {
     }
 
     #[test]
-    fn leading_zeros_in_a_network_are_decimal() {
-        for (typed, shown) in [
-            ("010.0.0.0/08", "10.0.0.0/8"),
-            ("192.168.001.000/24", "192.168.1.0/24"),
-            ("::ffff:010.0.0.0/104", "::ffff:10.0.0.0/104"),
-            ("2001:0db8:010::/48", "2001:db8:10::/48"),
-        ] {
-            assert_eq!(typed.parse::<AllowRule>().unwrap().to_string(), shown);
+    fn a_malformed_network_is_rejected_with_the_expected_form() {
+        for typed in
+            ["010.0.0.0/8", "192.168.001.000/24", "::ffff:010.0.0.0/104", "256.0.0.0/8", "1:2:3:4::5:6:7:8/64", "1::2::3/64"]
+        {
+            let error = typed.parse::<AllowRule>().unwrap_err();
+            assert!(error.contains(typed) && error.contains("without leading zeros"), "{error}");
         }
-        for typed in ["010.0.0.1", "0010.0.0.0/8", "+10.0.0.0/8", "256.0.0.0/8"] {
-            assert!(typed.parse::<AllowRule>().is_err(), "{typed}");
-        }
-    }
-
-    #[test]
-    fn a_double_colon_in_a_network_may_stand_for_no_group() {
-        for typed in ["1:2:3:4::5:6:7:8/64", "::1:2:3:4:5:6:7:8/64", "1:2:3::4:5:6:0.7.0.8/64"] {
-            assert_eq!(typed.parse::<AllowRule>().unwrap().to_string(), "1:2:3:4:5:6:7:8/64");
-        }
-        for typed in ["1::2::3/64", "1:::2/64", "::::/0", "1:2:3:4::5:6:7:8:9/64", "1:2:3:4::5:6:7:8"] {
-            assert!(typed.parse::<AllowRule>().is_err(), "{typed}");
-        }
+        assert_eq!("2001:0db8:010::/48".parse::<AllowRule>().unwrap().to_string(), "2001:db8:10::/48");
     }
 
     #[test]
@@ -323,7 +291,7 @@ mod tests {
 
     #[test]
     fn malformed_rules_are_rejected() {
-        for rule in ["", "10.*", "10.0.0", "10.0.0.0/33", "host:80", "https://host", "a b", "@private"] {
+        for rule in ["", "10.*", "10.0.0", "010.0.0.1", "10.0.0.0/33", "host:80", "https://host", "a b", "@private"] {
             assert!(rule.parse::<AllowRule>().is_err(), "{rule}");
         }
     }
