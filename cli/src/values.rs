@@ -144,8 +144,7 @@ fn size_of_topic(text: &OsStr) -> String {
 
 /// Says what to write instead of a cron expression that is easily misread. An invalid one is left for the broker to reject.
 pub(crate) fn cron_warning(expression: &str) -> Option<String> {
-    let mut naming = Naming::default();
-    naming.cron = Some(expression.to_owned());
+    let naming = Naming { cron: Some(expression.to_owned()), ..Naming::default() };
     Recurrence::of(&naming).ok()??.warning()
 }
 

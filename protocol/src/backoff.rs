@@ -1,4 +1,4 @@
-//! Exponential backoff. **Unstable**: it is public only for HQueue's own crates.
+//! Exponential backoff.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A timeout for loops that wait very often and rarely time out. This is not a stable API.
+//! A timeout for loops that wait very often and rarely time out.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

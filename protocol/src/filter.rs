@@ -21,8 +21,7 @@ pub struct Filter {
     pub contains: Option<String>,
 }
 
-/// The parts of a message that a [`Filter`] examines. Not part of the stable API.
-#[doc(hidden)]
+/// The parts of a message that a [`Filter`] examines.
 pub trait Filterable {
     fn topic(&self) -> &[u8];
     fn value(&self) -> &[u8];
@@ -60,7 +59,7 @@ impl Filter {
     }
 }
 
-/// Not part of the stable API.
+/// For HQueue's own crates. They are hidden because `hqueue` re-exports this type.
 #[doc(hidden)]
 impl Filter {
     /// Adds a condition that a user has written as `NAME=VALUE`.

@@ -1,4 +1,4 @@
-//! Runs many futures in one task. This is not a stable API.
+//! Runs many futures in one task.
 
 use std::future::{Pending, pending};
 use std::task::{Context, Poll};

@@ -12,7 +12,6 @@ const PARTITION_DIGITS: std::ops::Range<usize> = 12..16;
 
 /// Says where a job is stored, so that finding it needs no index. Its text can be part of a URL without escaping.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum JobId {
     /// Written as `PARTITION-TIMESTAMP-SEQUENCE`.
     Stored { partition: i16, id: MessageId },
@@ -22,7 +21,6 @@ pub enum JobId {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid job id: expected one such as 0-1700000000000-12, or the 32 hexadecimal digits of a delayed job")]
-#[non_exhaustive]
 pub struct InvalidJobId;
 
 impl JobId {

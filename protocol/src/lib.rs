@@ -1,7 +1,8 @@
 //! HQueue's contract on the wire.
+//!
+//! This crate is internal. Only the items that `hqueue` re-exports are a public API.
 
 mod address;
-#[doc(hidden)]
 pub mod backoff;
 pub mod client;
 mod deadline;
@@ -15,13 +16,11 @@ pub mod id;
 mod job_id;
 pub mod key;
 pub mod limits;
-#[doc(hidden)]
 pub mod log_gate;
 pub mod names;
 mod pieces;
 pub mod position;
 pub mod rpc;
-#[doc(hidden)]
 pub mod serial;
 pub mod server;
 pub mod size;
@@ -29,7 +28,6 @@ pub mod stored;
 pub mod text;
 pub mod tls;
 mod untrusted;
-#[doc(hidden)]
 pub mod values;
 pub mod wire;
 

@@ -23,9 +23,6 @@ pub const MAX_STORED_PUT_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 /// The largest value unless the broker is told otherwise. Bytes.
 pub const DEFAULT_MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// What `max_message_bytes` can be set to at most: leaves 1 KiB for topic, id and partition. Bytes.
-pub const MAX_MESSAGE_BYTES_CEILING: usize = MAX_STORED_MESSAGE_BYTES - 1024;
-
 /// A topic has 1 to so many bytes.
 pub const MAX_TOPIC_BYTES: usize = 255;
 

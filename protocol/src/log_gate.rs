@@ -1,4 +1,4 @@
-//! Limits how often a line is logged. **Unstable**: it is public only for HQueue's own crates.
+//! Limits how often a line is logged.
 
 use std::mem;
 use std::time::Duration;

@@ -1,5 +1,4 @@
 //! A Thrift connection that carries one call at a time, in any dialect: to a subscriber's server or an HBase gateway.
-//! **Unstable**: it is public only for HQueue's own crates.
 //!
 //! It needs no task, so an idle one costs only its socket. Calls to a broker are pipelined, which does: see [`crate::client`].
 

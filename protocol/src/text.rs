@@ -1,8 +1,6 @@
 //! Keywords and lists, parsed the same way in flags, the shell, IDL strings and hand-written znodes.
 
-#[doc(hidden)]
-pub use crate::untrusted::{EXCERPT_SEPARATOR, GAP, printable, shortened, start_and_end};
-pub use crate::untrusted::{MAX_ERROR_BYTES, escaped, sanitized};
+pub use crate::untrusted::{EXCERPT_SEPARATOR, GAP, MAX_ERROR_BYTES, escaped, printable, sanitized, shortened, start_and_end};
 
 /// Removes surrounding whitespace and the byte order mark that some editors add.
 #[must_use]

@@ -198,8 +198,7 @@ fn receipts_and_delayed_puts_of_the_second_release_open_whole() {
         let stored = queue.all(0).await;
         assert_eq!(stored.texts(), ["once", "retried"]);
 
-        let mut keyed = PublishOptions::default();
-        keyed.idempotency_key = Some(b"first".to_vec());
+        let keyed = PublishOptions { idempotency_key: Some(b"first".to_vec()), ..PublishOptions::default() };
         let key = Tag::key(keyed.identity().unwrap(), keyed.content_hash(&batch("once", &["once"])).unwrap(), 1000);
         for ((text, tag), id) in [("once", key), ("retried", Tag::producer(PRODUCER, 1, false))].into_iter().zip(stored.ids()) {
             let repeated = queue.store.append_tagged(0, batch(text, &[text]), tag).unwrap().await.unwrap();

@@ -10,7 +10,7 @@ use hqueue_protocol::rpc::{self, Method, RpcError};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture};
 use hqueue_protocol::stored::{
     Naming, PublishOptions, PublishOutcome, PublishPart, PutError, PutShape, publish_many_result, put_result, queue_of_put,
-    read_publish_many_with_keys, read_publish_with_key, read_put,
+    read_publish, read_publish_many, read_put,
 };
 use hqueue_protocol::wire::{Protocol, WireError};
 
@@ -109,7 +109,7 @@ pub(super) fn put(
 
 pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
     let protocol = call.protocol;
-    let (request, options) = match read_publish_with_key(protocol, &call.args, max_message_bytes) {
+    let (request, options) = match read_publish(protocol, &call.args, max_message_bytes) {
         Ok(request) => request,
         Err(error) => return reject_put(producer, caller, call, &error),
     };
@@ -128,7 +128,7 @@ pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_mes
 
 pub(super) fn publish_named(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
     let protocol = call.protocol;
-    let (request, mut options) = match read_publish_with_key(protocol, &call.args, max_message_bytes) {
+    let (request, mut options) = match read_publish(protocol, &call.args, max_message_bytes) {
         Ok(request) => request,
         Err(error) => return reject_put(producer, caller, call, &error),
     };
@@ -147,7 +147,7 @@ pub(super) fn publish_named(producer: &Producer, caller: &Caller, call: &Call, m
 
 pub(super) fn publish_many(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
     let protocol = call.protocol;
-    let (queue, parts) = match read_publish_many_with_keys(protocol, &call.args, max_message_bytes) {
+    let (queue, parts) = match read_publish_many(protocol, &call.args, max_message_bytes) {
         Ok(request) => request,
         Err(error) => return reject_put(producer, caller, call, &error),
     };
@@ -160,7 +160,7 @@ pub(super) fn publish_many(producer: &Producer, caller: &Caller, call: &Call, ma
 
 pub(super) fn publish_named_many(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
     let protocol = call.protocol;
-    let (queue, mut parts) = match read_publish_many_with_keys(protocol, &call.args, max_message_bytes) {
+    let (queue, mut parts) = match read_publish_many(protocol, &call.args, max_message_bytes) {
         Ok(request) => request,
         Err(error) => return reject_put(producer, caller, call, &error),
     };

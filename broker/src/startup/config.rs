@@ -112,10 +112,11 @@ impl Config {
     /// How subscribers are dialed. `own` are the addresses at which this broker is reached.
     pub fn push_dial(&self, own: [Option<SocketAddr>; 3], lookups: Lookups) -> DialOptions {
         let allow = own.into_iter().flatten().fold(AllowList::new(self.push_allow.clone()), AllowList::deny_own);
-        let mut dial = DialOptions::default();
-        dial.resolver = Arc::new(lookups);
-        dial.allow = Some(Arc::new(allow.deny_link_local(self.access.is_secured())));
-        dial.tls = self.access.security().map(|security| security.subscriber_connector().clone());
-        dial
+        DialOptions {
+            resolver: Arc::new(lookups),
+            allow: Some(Arc::new(allow.deny_link_local(self.access.is_secured()))),
+            tls: self.access.security().map(|security| security.subscriber_connector().clone()),
+            ..DialOptions::default()
+        }
     }
 }

@@ -221,9 +221,8 @@ mod tests {
             }
         }));
         let client = Arc::new(ProxyClient::new(proxy));
-        let mut options = DialOptions::default();
-        options.tunnel = Some(Arc::clone(&client) as _);
-        options.allow = Some(Arc::new(allow));
+        let options =
+            DialOptions { tunnel: Some(Arc::clone(&client) as _), allow: Some(Arc::new(allow)), ..DialOptions::default() };
         let dialer = Dialer::new("127.0.0.2:80", options);
         let patience = if matches!(to_connect, Reply::Hang) { SLOW * 2 } else { Duration::from_secs(60) };
         let error = dialer.connect_stream(patience).await.unwrap_err().to_string();
@@ -269,8 +268,7 @@ mod tests {
                 }
             }
         });
-        let mut options = DialOptions::default();
-        options.tunnel = Some(Arc::clone(&proxy) as _);
+        let options = DialOptions { tunnel: Some(Arc::clone(&proxy) as _), ..DialOptions::default() };
         (proxy, Dialer::new("127.0.0.2:80", options), AbortOnDropHandle::new(server))
     }
 

@@ -9,7 +9,7 @@ use super::error::ClientError;
 use crate::rpc::Method;
 use crate::wire::Protocol;
 
-/// Runs on every new connection, after authentication. This is not a stable API.
+/// Runs on every new connection, after authentication.
 pub trait ConnectionCheck: Send + Sync {
     /// Fails if the connection must not be used. The caller gets a refusal as it is, and any other error as [`ClientError::Connect`].
     fn check<'a>(&'a self, handshake: Handshake<'a>) -> BoxFuture<'a, Result<(), ClientError>>;
@@ -20,9 +20,8 @@ pub(super) trait Exchange: Send + fmt::Debug {
     fn exchange(&mut self, method: &'static str, args: Bytes) -> BoxFuture<'_, Result<Bytes, ClientError>>;
 }
 
-/// A connection that is being set up. This is not a stable API.
+/// A connection that is being set up.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Handshake<'a> {
     /// The address that was dialed.
     pub address: &'a str,

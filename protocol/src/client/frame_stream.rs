@@ -182,7 +182,6 @@ impl FrameWriter {
     }
 
     /// Lets other tasks add to the next frame. A channel does not wait, because its connection gathers the frames of all channels.
-    #[doc(hidden)]
     pub async fn gather(&self) {
         if matches!(self.0, Sink::Socket(_)) {
             tokio::task::yield_now().await;

@@ -28,22 +28,15 @@ mod tests;
 mod window;
 
 pub use addresses::ChangingAddresses;
-#[doc(hidden)]
 pub use channels::{Channel, Channels};
-#[doc(hidden)]
 pub use check::{ConnectionCheck, Handshake};
 pub use credentials::Credentials;
 pub use error::ClientError;
 pub use frame_stream::{FrameReader, FrameStream, FrameWriter};
-#[doc(hidden)]
-pub use rpc_client::Pipeline;
-pub use rpc_client::{ClientOptions, PendingCall, RpcClient};
-#[doc(hidden)]
+pub use rpc_client::{ClientOptions, PendingCall, Pipeline, RpcClient};
 pub use silence::FIRST_PATIENCE;
 
-#[doc(hidden)]
 pub use crate::deadline::Deadline;
-#[doc(hidden)]
 pub use crate::future_set::FutureSet;
 
 /// Calls of one connection that wait for their replies. A further one waits until another is answered.

@@ -71,7 +71,6 @@ impl fmt::Display for AllowRule {
 
 /// Why an address may not be dialed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Denied {
     #[error("{0} is one of the broker's own ports")]
     OwnPort(SocketAddr),

@@ -97,7 +97,6 @@ impl Dialer {
     }
 
     /// Whether the latest attempt to connect failed because the proxy is down, and so says nothing about the destination.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         self.shared.state.lock().is_cut_off

@@ -18,8 +18,5 @@ mod tunnel;
 pub use crate::address::split_tls;
 pub use allow::{AllowList, AllowRule, Denied};
 pub use dialer::{Dialer, Lease};
-#[doc(hidden)]
-pub use options::Network;
-pub use options::{DialOptions, Resolver, SystemResolver};
-#[doc(hidden)]
+pub use options::{DialOptions, Network, Resolver, SystemResolver};
 pub use tunnel::{Tunnel, TunnelDown};

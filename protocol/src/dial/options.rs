@@ -28,14 +28,13 @@ impl Resolver for SystemResolver {
     }
 }
 
-/// Carries connections in place of TCP and TLS. This is not a stable API.
+/// Carries connections in place of TCP and TLS.
 pub trait Network: Debug + Send + Sync {
     fn connect(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Stream>>;
 }
 
 /// Settings of a [`Dialer`](super::Dialer).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct DialOptions {
     /// Default: [`SystemResolver`].
     pub resolver: Arc<dyn Resolver>,
@@ -52,10 +51,8 @@ pub struct DialOptions {
     /// Default: every address is allowed.
     pub allow: Option<Arc<AllowList>>,
     /// Opens every connection through a proxy.
-    #[doc(hidden)]
     pub tunnel: Option<Arc<dyn Tunnel>>,
     /// For simulations, in which every name is an IP address.
-    #[doc(hidden)]
     pub network: Option<Arc<dyn Network>>,
 }
 

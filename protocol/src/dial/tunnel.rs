@@ -1,4 +1,4 @@
-//! Connections that a proxy opens for a dialer. This is not a stable API.
+//! Connections that a proxy opens for a dialer.
 
 use std::fmt::Debug;
 use std::io;

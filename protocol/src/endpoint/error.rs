@@ -38,7 +38,6 @@ pub enum CallError {
 
 /// Why an endpoint cannot be called as it is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Mismatch {
     /// It answered a plaintext call with a TLS alert.
     RequiresTls,

@@ -19,7 +19,7 @@ use crate::pieces::Pieces;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Divides the connection into channels once the current call is answered. Returns how many the client may open, and a future that
-/// serves them. `open` makes the handler of a channel's calls, which is dropped with the channel. This is not a stable API.
+/// serves them. `open` makes the handler of a channel's calls, which is dropped with the channel.
 pub fn serve_channels<H, O>(session: &Session, open: O) -> (u16, impl Future<Output = ()> + Send + use<H, O>)
 where
     O: Fn() -> H + Send + 'static,

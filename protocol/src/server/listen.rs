@@ -77,7 +77,6 @@ impl Server {
     }
 
     /// Like [`run`](Self::run), for the connections of a simulated network.
-    #[doc(hidden)]
     pub async fn run_simulated(self, arrivals: mpsc::Receiver<(Stream, SocketAddr)>, stop: impl Future<Output = ()>) -> Stopped {
         self.serve(Listener::Simulated(arrivals), stop).await
     }

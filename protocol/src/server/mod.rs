@@ -33,7 +33,6 @@ mod upgrade;
 mod watch;
 
 pub use budget::FREE_BYTES;
-#[doc(hidden)]
 pub use channels::serve_channels;
 pub use contention::Contention;
 pub use counters::ServerCounters;

@@ -6,7 +6,6 @@ use crate::tls::TlsAcceptor;
 
 /// TLS, and the limits that apply to a connection until its service calls [`set_authenticated`](super::Session::set_authenticated).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ServerSecurity {
     pub acceptor: TlsAcceptor,
     /// Default: [`Plaintext::Explain`].
@@ -31,7 +30,6 @@ impl ServerSecurity {
 
 /// What a TLS server does with a plaintext connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Plaintext {
     /// Answers every call with an `HQueueError` that asks for TLS. The service never sees the connection.
     Explain,

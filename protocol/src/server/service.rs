@@ -31,7 +31,6 @@ pub trait Service: Debug + Send + Sync + 'static {
 
     /// Whether calls of a method that does not [overlap](Self::overlaps) change nothing. Consecutive calls of such methods run together.
     /// They still wait for the earlier calls of other methods, and the later ones wait for them.
-    #[doc(hidden)]
     fn only_reads(&self, _method: &[u8]) -> bool {
         false
     }
@@ -46,7 +45,6 @@ pub trait Service: Debug + Send + Sync + 'static {
     fn call(&self, call: Call) -> ReplyFuture;
 
     /// Answers a call that has waited in vain for memory, because earlier requests for its queue hang. It should not join them.
-    #[doc(hidden)]
     fn call_overdue(&self, call: Call) -> ReplyFuture {
         self.call(call)
     }

@@ -42,7 +42,6 @@ impl Session {
 
     /// From the next call on, methods that overlap and do not wait run apart from all others, and are answered as soon as they finish.
     /// Returns how many of them may be in flight.
-    #[doc(hidden)]
     pub fn reorder_replies(&self) -> u16 {
         self.watch.set_reorders();
         MAX_UNORDERED_CALLS

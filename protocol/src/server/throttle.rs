@@ -58,14 +58,12 @@ impl RequestThrottle {
     }
 
     /// Like [`new`](Self::new), with the capacity of `budget` as the limit.
-    #[doc(hidden)]
     #[must_use]
     pub fn within(budget: Budget) -> Arc<Self> {
         Self::build(budget, None)
     }
 
     /// Like [`within`](Self::within). While the limit is reached, one request for each queue may use `bypass`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_bypass(budget: Budget, bypass: Budget) -> Arc<Self> {
         Self::build(budget, Some(Bypass::new(bypass)))
@@ -92,7 +90,6 @@ impl RequestThrottle {
     }
 
     /// Whether a connection is waiting for memory to read a request.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_contended(&self) -> bool {
         self.for_requests.any()

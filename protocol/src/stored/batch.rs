@@ -24,7 +24,6 @@ pub struct PutBatch {
     pub(super) may_have_keys: bool,
     pub(super) most_headers: usize,
     /// A store keeps this until it has written the messages or given up.
-    #[doc(hidden)]
     pub reservation: Option<PutReservation>,
 }
 
@@ -99,7 +98,6 @@ impl PutBatch {
     }
 
     /// Takes the topics of a batch that is about to be sealed.
-    #[doc(hidden)]
     pub fn take_topics(&mut self) -> TopicTable {
         std::mem::take(&mut self.topics)
     }

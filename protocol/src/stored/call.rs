@@ -62,26 +62,9 @@ pub fn scanner_get_result(protocol: Protocol, slice: Option<&StoredSlice>) -> Re
     Ok(enclosed(begin, vec![message]))
 }
 
-/// The result of `fetch`, in pieces: the messages, and where the next one begins.
-pub fn fetch_result(protocol: Protocol, slices: &[StoredSlice], next: MessageId) -> Result<Vec<Bytes>, WireError> {
-    fetch_result_with(protocol, slices, next, None, 0)
-}
-
-/// Like [`fetch_result`], with the subscriber's committed position and the number of damaged messages that were skipped.
-pub fn fetch_result_with(
-    protocol: Protocol,
-    slices: &[StoredSlice],
-    next: MessageId,
-    committed: Option<MessageId>,
-    damaged: u64,
-) -> Result<Vec<Bytes>, WireError> {
-    let damaged = (damaged > 0).then(|| i64::try_from(damaged).unwrap_or(i64::MAX));
-    fetch_result_with_numbers(protocol, slices, next, committed, &[damaged])
-}
-
-/// Like [`fetch_result_with`]. `numbers` are the fields of `TFetched` from 4 on.
-#[doc(hidden)]
-pub fn fetch_result_with_numbers(
+/// The result of `fetch`, in pieces: the messages, where the next one begins, and the subscriber's committed position.
+/// `numbers` are the fields of `TFetched` from 4 on.
+pub fn fetch_result(
     protocol: Protocol,
     slices: &[StoredSlice],
     next: MessageId,

@@ -14,7 +14,6 @@ pub(super) const fn key_header_bytes(key: &[u8]) -> usize {
 
 impl PutBatch {
     /// Sets the key header of every message. Only a batch of several messages that lack it is copied.
-    #[doc(hidden)]
     pub fn set_key(&mut self, key: &[u8]) -> Result<(), PutError> {
         let has_key = |message: StoredMessage<'_>| message.header(KEY_HEADER) == Some(key);
         if self.messages().all(|message| message.is_ok_and(has_key)) {
@@ -100,7 +99,7 @@ mod tests {
     use super::*;
     use crate::generated::{TMessage, TPublishRequest};
     use crate::rpc::{Method, Publish, PublishArgs, PublishMany, PublishManyArgs};
-    use crate::stored::{read_publish, read_publish_many_with_keys, read_publish_with_key};
+    use crate::stored::{read_publish, read_publish_many};
     use crate::wire::Protocol;
 
     fn request(messages: usize, value_bytes: usize, key: &[u8]) -> TPublishRequest {
@@ -118,11 +117,13 @@ mod tests {
     fn a_keyed_request_is_copied_once_in_both_calls_and_protocols() {
         for (protocol, messages) in [Protocol::Binary, Protocol::Compact].into_iter().flat_map(|p| [(p, 1), (p, 6)]) {
             let request = request(messages, 100, b"new");
+            let keyless = TPublishRequest { key: None, ..request.clone() };
+            let keyless = Publish::encode_args(protocol, &PublishArgs { queue_name: "q".into(), request: keyless });
             let one = Publish::encode_args(protocol, &PublishArgs { queue_name: "q".into(), request: request.clone() });
             let many = PublishMany::encode_args(protocol, &PublishManyArgs { queue_name: "q".into(), requests: vec![request] });
-            let expected = with_key_header(&read_publish(protocol, &one, 100).unwrap().0.batch, b"new").unwrap();
-            let of_one = read_publish_with_key(protocol, &one, 100).unwrap().0.batch;
-            let of_many = read_publish_many_with_keys(protocol, &many, 100).unwrap().1.remove(0).batch.unwrap();
+            let expected = with_key_header(&read_publish(protocol, &keyless, 100).unwrap().0.batch, b"new").unwrap();
+            let of_one = read_publish(protocol, &one, 100).unwrap().0.batch;
+            let of_many = read_publish_many(protocol, &many, 100).unwrap().1.remove(0).batch.unwrap();
             for mut batch in [of_one, of_many] {
                 let address = batch.fields_mut().as_ptr();
                 batch.set_key(b"new").unwrap();
@@ -130,7 +131,7 @@ mod tests {
                 assert!(batch.messages().eq(expected.messages()));
                 assert_eq!(batch.keys().count(), messages);
             }
-            (0..one.len()).for_each(|len| assert!(read_publish_with_key(protocol, &one[..len], 100).is_err()));
+            (0..one.len()).for_each(|len| assert!(read_publish(protocol, &one[..len], 100).is_err()));
         }
     }
 
@@ -138,7 +139,7 @@ mod tests {
     fn a_long_key_does_not_multiply_a_request_while_it_is_read() {
         let args = PublishArgs { queue_name: "q".into(), request: request(1000, 0, &[b'k'; 1000]) };
         let args = Publish::encode_args(Protocol::Binary, &args);
-        let mut batch = read_publish_with_key(Protocol::Binary, &args, 100).unwrap().0.batch;
+        let mut batch = read_publish(Protocol::Binary, &args, 100).unwrap().0.batch;
         assert!(batch.byte_len() < 100_000);
         batch.set_key(&[b'k'; 1000]).unwrap();
         assert_eq!(batch.keys().filter(|key| key.len() == 1000).count(), 1000);

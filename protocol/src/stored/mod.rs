@@ -31,22 +31,15 @@ mod tracing_headers;
 mod unknown;
 
 pub use batch::PutBatch;
-pub use call::{
-    consume_call, fetch_result, fetch_result_with, fetch_result_with_numbers, scanner_get_result, scanner_list_result,
-};
+pub use call::{consume_call, fetch_result, scanner_get_result, scanner_list_result};
 pub use compact::to_compact;
 pub use message::{Headers, PREFIX_LEN, StoredMessage};
 pub use naming::{BadNaming, DUE_HEADER, NAME_HEADER, Naming};
 pub use publish::{PublishOptions, with_key_header};
-#[doc(hidden)]
-pub use publish_many::read_publish_many_with_keys;
 pub use publish_many::{PublishPart, read_publish_many};
-#[doc(hidden)]
-pub use put::read_publish_with_key;
 pub use put::{PutRequest, PutShape, queue_of_put, read_publish, read_put};
 pub use put_error::PutError;
 pub use put_result::{PublishOutcome, publish_many_result, put_result};
-#[doc(hidden)]
 pub use reservation::PutReservation;
 pub use slice::StoredSlice;
 pub use topics::{MAX_TOPICS, TopicTable};

@@ -20,7 +20,6 @@ const OVERHEAD_BYTES: usize = 48;
 
 /// The fields of a `TNaming`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Naming {
     pub name: String,
     pub keep_pending: bool,
@@ -32,7 +31,6 @@ pub struct Naming {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BadNaming {
     #[error("the naming cannot be read: {0}")]
     Malformed(#[from] WireError),

@@ -12,7 +12,6 @@ use crate::wire::{Encode, Encoding, Field, Kind, WireError, skip};
 
 /// The fields of a `TPublishRequest` other than its messages and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PublishOptions {
     pub key: Option<Vec<u8>>,
     pub idempotency_key: Option<Vec<u8>>,
@@ -26,7 +25,6 @@ pub struct PublishOptions {
     /// In `publishMany`, the request follows only the call's earlier ones that have this flag, its partition and its key.
     pub ordered_by_key: bool,
     /// Only between brokers: the partition count by which the partition of an idempotent put was chosen.
-    #[doc(hidden)]
     pub partitions: Option<i16>,
     /// Makes the request one of `publishNamed` or `publishNamedMany`. `publishMany` cannot carry it.
     pub naming: Option<Box<Naming>>,
@@ -39,7 +37,6 @@ impl PublishOptions {
     }
 
     /// The partition count by which a broker chose the partition of a named or idempotent put.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn placed_among(&self) -> Option<i16> {

@@ -1,6 +1,6 @@
 //! Reads the arguments of `publishMany`, and writes their head.
 
-use super::put::{Keys, Source, read_messages};
+use super::put::{Source, read_messages};
 use super::{PublishOptions, PutBatch, PutError};
 use crate::limits::{MAX_PUBLISH_REQUESTS, MAX_STORED_PUT_BYTES};
 use crate::wire::binary::Binary;
@@ -12,7 +12,6 @@ const EXPECTED_PARTS: usize = 256;
 
 /// One request of a `publishMany` call.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct PublishPart {
     pub partition: Option<i16>,
     pub options: PublishOptions,
@@ -36,31 +35,19 @@ impl PublishPart {
 }
 
 /// Returns the queue's name and the requests. Of more than [`MAX_PUBLISH_REQUESTS`], only the first surplus one is returned, for the
-/// caller to reject.
+/// caller to reject. Each request's key is treated as in [`read_publish`](super::read_publish).
 pub fn read_publish_many(
     protocol: Protocol,
     args: &[u8],
     max_message_bytes: usize,
 ) -> Result<(&[u8], Vec<PublishPart>), PutError> {
     match protocol {
-        Protocol::Binary => read_call::<Binary>(args, Keys::Leave, max_message_bytes),
-        Protocol::Compact => read_call::<Compact>(args, Keys::Leave, max_message_bytes),
+        Protocol::Binary => read_call::<Binary>(args, max_message_bytes),
+        Protocol::Compact => read_call::<Compact>(args, max_message_bytes),
     }
 }
 
-/// Like [`read_publish_many`], and treats each request's key as [`read_publish_with_key`](super::read_publish_with_key) does.
-pub fn read_publish_many_with_keys(
-    protocol: Protocol,
-    args: &[u8],
-    max_message_bytes: usize,
-) -> Result<(&[u8], Vec<PublishPart>), PutError> {
-    match protocol {
-        Protocol::Binary => read_call::<Binary>(args, Keys::Set, max_message_bytes),
-        Protocol::Compact => read_call::<Compact>(args, Keys::Set, max_message_bytes),
-    }
-}
-
-fn read_call<E: Source>(args: &[u8], keys: Keys, max_message_bytes: usize) -> Result<(&[u8], Vec<PublishPart>), PutError> {
+fn read_call<E: Source>(args: &[u8], max_message_bytes: usize) -> Result<(&[u8], Vec<PublishPart>), PutError> {
     let (mut queue, mut parts, mut last, at) = (None, None, 0, &mut 0);
     while let Some(field) = E::field(args, at, last)? {
         last = field.id;
@@ -68,7 +55,7 @@ fn read_call<E: Source>(args: &[u8], keys: Keys, max_message_bytes: usize) -> Re
             (1, Kind::String) if queue.is_some() => return Err(PutError::ArgumentTwice { name: "queueName" }),
             (1, Kind::String) => queue = Some(E::string(args, at)?),
             (2, _) if parts.is_some() => return Err(PutError::ArgumentTwice { name: "requests" }),
-            (2, Kind::List) => parts = Some(read_parts::<E>(args, at, keys, max_message_bytes)?),
+            (2, Kind::List) => parts = Some(read_parts::<E>(args, at, max_message_bytes)?),
             (1 | 2, _) => return Err(PutError::ArgumentKind { field: field.id }),
             _ if field.inline.is_some() => {}
             (_, kind) => skip::<E>(args, at, kind, 1)?,
@@ -78,12 +65,7 @@ fn read_call<E: Source>(args: &[u8], keys: Keys, max_message_bytes: usize) -> Re
     Ok((queue.ok_or(missing("queueName"))?, parts.ok_or(missing("requests"))?))
 }
 
-fn read_parts<E: Source>(
-    args: &[u8],
-    at: &mut usize,
-    keys: Keys,
-    max_message_bytes: usize,
-) -> Result<Vec<PublishPart>, PutError> {
+fn read_parts<E: Source>(args: &[u8], at: &mut usize, max_message_bytes: usize) -> Result<Vec<PublishPart>, PutError> {
     let (element, count) = E::list(args, at)?;
     if count > 0 && element != Kind::Struct {
         return Err(PutError::ArgumentKind { field: 2 });
@@ -95,7 +77,7 @@ fn read_parts<E: Source>(
             skip::<E>(args, at, Kind::Struct, 2)?;
             continue;
         }
-        let part = read_part::<E>(args, at, keys, max_message_bytes)?;
+        let part = read_part::<E>(args, at, max_message_bytes)?;
         size += part.batch.as_ref().map_or(0, PutBatch::byte_len);
         if size > MAX_STORED_PUT_BYTES {
             return Err(PutError::PutTooLarge { size, limit: MAX_STORED_PUT_BYTES });
@@ -105,7 +87,7 @@ fn read_parts<E: Source>(
     Ok(parts)
 }
 
-fn read_part<E: Source>(args: &[u8], at: &mut usize, keys: Keys, max_message_bytes: usize) -> Result<PublishPart, PutError> {
+fn read_part<E: Source>(args: &[u8], at: &mut usize, max_message_bytes: usize) -> Result<PublishPart, PutError> {
     let (mut partition, mut options, mut messages, mut last) = (None, PublishOptions::default(), None, 0);
     while let Some(field) = E::field(args, at, last)? {
         last = field.id;
@@ -122,8 +104,7 @@ fn read_part<E: Source>(args: &[u8], at: &mut usize, keys: Keys, max_message_byt
         }
     }
     let messages = messages.ok_or(PutError::ArgumentMissing { name: "messages" });
-    let key = options.key.as_deref().filter(|_| keys == Keys::Set);
-    let batch = messages.and_then(|list| read_messages::<E>(list, key, max_message_bytes));
+    let batch = messages.and_then(|list| read_messages::<E>(list, options.key.as_deref(), max_message_bytes));
     Ok(PublishPart { partition, options, batch })
 }
 

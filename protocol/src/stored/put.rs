@@ -86,34 +86,17 @@ pub fn read_put(protocol: Protocol, args: &[u8], shape: PutShape, max_message_by
 }
 
 /// Like [`read_put`], for `publish`. A negative partition counts as absent.
+///
+/// It sets the key header while it copies the messages, if that saves [`PutBatch::set_key`] a second copy.
 pub fn read_publish(
     protocol: Protocol,
     args: &[u8],
     max_message_bytes: usize,
 ) -> Result<(PutRequest<'_>, PublishOptions), PutError> {
     match protocol {
-        Protocol::Binary => Reader::<Binary>::new(args, max_message_bytes).publish(Keys::Leave),
-        Protocol::Compact => Reader::<Compact>::new(args, max_message_bytes).publish(Keys::Leave),
+        Protocol::Binary => Reader::<Binary>::new(args, max_message_bytes).publish(),
+        Protocol::Compact => Reader::<Compact>::new(args, max_message_bytes).publish(),
     }
-}
-
-/// Like [`read_publish`], and sets the key header while it copies the messages, if that saves [`PutBatch::set_key`] a second copy.
-pub fn read_publish_with_key(
-    protocol: Protocol,
-    args: &[u8],
-    max_message_bytes: usize,
-) -> Result<(PutRequest<'_>, PublishOptions), PutError> {
-    match protocol {
-        Protocol::Binary => Reader::<Binary>::new(args, max_message_bytes).publish(Keys::Set),
-        Protocol::Compact => Reader::<Compact>::new(args, max_message_bytes).publish(Keys::Set),
-    }
-}
-
-/// Whether a request's key is written into the headers of its messages while they are read.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Keys {
-    Leave,
-    Set,
 }
 
 /// The queue that a put names in its first argument, also if the put is refused for something else.
@@ -200,7 +183,7 @@ impl<'a, E: Source> Reader<'a, E> {
         Ok(self.finish(queue, partition.or(own_partition)))
     }
 
-    fn publish(mut self, keys: Keys) -> Result<(PutRequest<'a>, PublishOptions), PutError> {
+    fn publish(mut self) -> Result<(PutRequest<'a>, PublishOptions), PutError> {
         let (mut queue, mut request, mut last) = (None, None, 0);
         while let Some(field) = E::field(self.args, &mut self.at, last)? {
             last = field.id;
@@ -208,7 +191,7 @@ impl<'a, E: Source> Reader<'a, E> {
                 (1, Kind::String) if queue.is_some() => return Err(PutError::ArgumentTwice { name: "queueName" }),
                 (1, Kind::String) => queue = Some(E::string(self.args, &mut self.at)?),
                 (2, _) if request.is_some() => return Err(PutError::ArgumentTwice { name: "request" }),
-                (2, Kind::Struct) => request = Some(self.publish_request(keys)?),
+                (2, Kind::Struct) => request = Some(self.publish_request()?),
                 (1 | 2, _) => return Err(PutError::ArgumentKind { field: field.id }),
                 _ if field.inline.is_some() => {}
                 (_, kind) => skip::<E>(self.args, &mut self.at, kind, 1)?,
@@ -219,7 +202,7 @@ impl<'a, E: Source> Reader<'a, E> {
         Ok((self.finish(queue, partition), options))
     }
 
-    fn publish_request(&mut self, keys: Keys) -> Result<(Option<i16>, PublishOptions), PutError> {
+    fn publish_request(&mut self) -> Result<(Option<i16>, PublishOptions), PutError> {
         let (mut partition, mut options, mut has_messages, mut last) = (None, PublishOptions::default(), false, 0);
         while let Some(field) = E::field(self.args, &mut self.at, last)? {
             let is_first = std::mem::replace(&mut last, field.id) == 0;
@@ -227,11 +210,7 @@ impl<'a, E: Source> Reader<'a, E> {
                 (1, _) if has_messages => return Err(PutError::ArgumentTwice { name: "messages" }),
                 (1, Kind::List) => {
                     // Generated code writes the messages first. The SDKs write them last, and need no look ahead.
-                    let key = match keys {
-                        Keys::Leave => None,
-                        Keys::Set if is_first => self.key_after_messages(),
-                        Keys::Set => options.key.as_deref(),
-                    };
+                    let key = if is_first { self.key_after_messages() } else { options.key.as_deref() };
                     self.messages(Kind::List, key)?;
                     has_messages = true;
                 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! binary      80 01 00 type  name size (4)  name  sequence (4)
-//! without     name size (4)  name  type (1)  sequence (4)              "non-strict": old clients, and the replies of PHP
+//! without     name size (4)  name  type (1)  sequence (4)              "non-strict": some Thrift clients, and the replies of PHP
 //! compact     82  type << 5 | 1  sequence (varint)  name size (varint)  name
 //! ```
 

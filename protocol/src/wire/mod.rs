@@ -14,7 +14,6 @@ pub mod frame;
 pub mod header;
 mod id;
 mod kind;
-#[doc(hidden)]
 pub mod reply;
 mod walk;
 

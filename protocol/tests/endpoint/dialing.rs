@@ -44,9 +44,7 @@ impl Dns {
     }
 
     fn options(self: &Arc<Self>, max_age: Duration) -> DialOptions {
-        let mut options = DialOptions::default();
-        (options.resolver, options.refresh_interval, options.max_age) = (self.clone(), SOON, max_age);
-        options
+        DialOptions { resolver: self.clone(), refresh_interval: SOON, max_age, ..DialOptions::default() }
     }
 
     fn callers(self: &Arc<Self>, count: usize, max_age: Duration) -> Vec<EndpointCaller> {

@@ -11,7 +11,7 @@ fn renew(protocol: Protocol) -> Vec<u8> {
     gateway_call(protocol, |client| client.renew(7).is_err())
 }
 
-/// The same call as old clients write it, without the version.
+/// The same call as a non-strict Thrift client writes it, without the version.
 fn renew_without_version() -> Vec<u8> {
     let call = renew(Protocol::Binary);
     let (head, rest) = call.split_at(4 + 4 + 5);

@@ -10,7 +10,7 @@ use hqueue_protocol::generated::{
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{Fetch, Method};
 use hqueue_protocol::stored::{
-    PutBatch, StoredSlice, consume_call, fetch_result_with, scanner_get_result, scanner_list_result, to_compact,
+    PutBatch, StoredSlice, consume_call, fetch_result, scanner_get_result, scanner_list_result, to_compact,
 };
 use hqueue_protocol::wire::{Dialect, MessageHeader, MessageType, Protocol, Transport, header};
 use proptest::prelude::*;
@@ -175,7 +175,7 @@ fn the_generated_client_reads_what_was_fetched() {
         let (delivered, slices) = slices_of(&messages, &cuts);
         for protocol in PROTOCOLS {
             let (next, since) = (MessageId::new(timestamp, sequence), committed.map(|ms| MessageId::new(ms, 1)));
-            let result = fetch_result_with(protocol, &slices, next, since, damaged.unsigned_abs()).unwrap();
+            let result = fetch_result(protocol, &slices, next, since, &[(damaged > 0).then_some(damaged)]).unwrap();
             let fetched = client(protocol, &reply(protocol, "fetch", result.clone())).fetch(vec![], 0, TFetch::default()).unwrap();
             prop_assert_eq!(fetched.messages.as_ref(), Some(&delivered));
             prop_assert_eq!(fetched.next_i_d.as_ref(), Some(&TMessageID::new(timestamp, sequence)));

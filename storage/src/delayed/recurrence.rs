@@ -173,9 +173,7 @@ mod tests {
     }
 
     fn cron(expression: &str, zone: &str) -> Result<Recurrence, BadRecurrence> {
-        let mut naming = Naming::default();
-        naming.cron = Some(expression.to_owned());
-        naming.time_zone = Some(zone.to_owned());
+        let naming = Naming { cron: Some(expression.to_owned()), time_zone: Some(zone.to_owned()), ..Naming::default() };
         Recurrence::of(&naming).map(Option::unwrap)
     }
 

@@ -57,16 +57,16 @@ pub(crate) struct Sender {
 
 impl Sender {
     pub(super) fn new(buffer: Arc<Buffer>, queue: &Queue, retry_for: Duration) -> Self {
-        let (mut options, random) = (PublishOptions::default(), RandomState::new());
+        let random = RandomState::new();
         // Seeded by the operating system, unlike `fastrand`, which an application may seed with a constant.
-        options.producer_id = Some([0, 1].map(|half| random.hash_one(half).to_be_bytes()).concat());
+        let producer_id = Some([0, 1].map(|half| random.hash_one(half).to_be_bytes()).concat());
         Self {
             buffer,
             routes: Routes::new(queue.clone()),
             is_for_jobs: false,
             returned: Vec::new(),
             retry_for,
-            options,
+            options: PublishOptions { producer_id, ..PublishOptions::default() },
             lanes: HashMap::new(),
             stalled: HashSet::new(),
             in_flight: FutureSet::default(),

@@ -40,10 +40,12 @@ impl NamedPuts {
     /// Describes the stored rule if it differs from the given one. Only a broker knows which spellings mean the same.
     pub async fn compare_schedule(&self, context: RequestContext, args: rpc::CompareScheduleArgs) -> Result<String, Refusal> {
         let rpc::CompareScheduleArgs { queue_name, name, key, cron, time_zone, every_ms } = args;
-        let mut naming = Naming::default();
-        naming.cron = Some(cron).filter(|cron| !cron.is_empty());
-        naming.time_zone = Some(time_zone).filter(|zone| !zone.is_empty());
-        naming.every_ms = Some(every_ms).filter(|ms| *ms != 0);
+        let naming = Naming {
+            cron: Some(cron).filter(|cron| !cron.is_empty()),
+            time_zone: Some(time_zone).filter(|zone| !zone.is_empty()),
+            every_ms: Some(every_ms).filter(|ms| *ms != 0),
+            ..Naming::default()
+        };
         let given = Recurrence::of(&naming).map_err(Refusal::invalid)?;
         let stored = self.search(context, &queue_name, name, key, NameAction::Find).await?;
         Ok(stored.filter(|put| !has_rule(put, given.as_ref())).as_ref().map(describe_rule).unwrap_or_default())

@@ -18,7 +18,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc::{self, FetchArgs, Method};
 use hqueue_protocol::server::Hurry;
-use hqueue_protocol::stored::{StoredSlice, fetch_result_with_numbers};
+use hqueue_protocol::stored::{StoredSlice, fetch_result};
 use hqueue_protocol::wire::{Protocol, WireError};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -65,7 +65,7 @@ impl Fetched {
     pub fn encode(&self, protocol: Protocol) -> Result<Vec<Bytes>, WireError> {
         let Continuity { mark, gaps, caught_up_ms, remaining } = self.continuity;
         let numbers = [(self.damaged > 0).then(|| to_i64(self.damaged)), mark, gaps, caught_up_ms, remaining];
-        fetch_result_with_numbers(protocol, &self.slices, self.next, self.committed, &numbers)
+        fetch_result(protocol, &self.slices, self.next, self.committed, &numbers)
     }
 
     fn ends_wait(&self) -> bool {

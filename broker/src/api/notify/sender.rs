@@ -126,8 +126,10 @@ fn request(key: &SubscriberKey, event: &Notification) -> PublishPart {
     let value = json!({"id": id, "queue": &**queue, "subscriber": &**subscriber, "since": since, "error": event.error});
     let mut batch = PutBatch::default();
     batch.push(event.topic.as_bytes(), value.to_string().as_bytes(), &[]);
-    let mut options = PublishOptions::default();
-    options.key = Some(format!("{queue}/{subscriber}").into_bytes());
-    options.idempotency_key = Some(id.into_bytes());
+    let options = PublishOptions {
+        key: Some(format!("{queue}/{subscriber}").into_bytes()),
+        idempotency_key: Some(id.into_bytes()),
+        ..PublishOptions::default()
+    };
     PublishPart::new(None, options, Ok(batch))
 }

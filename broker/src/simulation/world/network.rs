@@ -37,9 +37,10 @@ impl Switch {
 
     /// The options with which `host` dials the others.
     pub fn dial(self: &Arc<Self>, host: &Arc<Host>) -> DialOptions {
-        let mut options = DialOptions::default();
-        options.network = Some(Arc::new(Interface { switch: Arc::clone(self), host: Arc::clone(host) }));
-        options
+        DialOptions {
+            network: Some(Arc::new(Interface { switch: Arc::clone(self), host: Arc::clone(host) })),
+            ..DialOptions::default()
+        }
     }
 }
 

@@ -30,7 +30,7 @@ impl Drop for InUse {
     }
 }
 
-/// Opens further channels on a connection, without keeping it open. This is not a stable API.
+/// Opens further channels on a connection, without keeping it open.
 #[derive(Clone, Debug, Default)]
 pub struct Channels(Weak<InUse>);
 
@@ -53,7 +53,7 @@ impl Channels {
     }
 }
 
-/// Dropping it closes the channel. This is not a stable API.
+/// Dropping it closes the channel.
 #[derive(Debug)]
 pub struct Channel {
     pub(super) connection: Arc<InUse>,

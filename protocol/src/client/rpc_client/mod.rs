@@ -212,19 +212,16 @@ impl RpcClient {
 
     /// From now on, pings a connection that has been idle before using it, and replaces it if there is no reply. This applies to the same
     /// clients as [`leave_silent_brokers`](Self::leave_silent_brokers).
-    #[doc(hidden)]
     pub fn ping_idle_connections(&self) {
         self.shared.health.pings_idle.store(true, Ordering::Relaxed);
     }
 
     /// From now on, lets the broker answer puts in any order, so that one queue cannot delay another. This also applies to clones.
-    #[doc(hidden)]
     pub fn reorder_replies(&self) {
         self.shared.reorders.store(true, Ordering::Relaxed);
     }
 
     /// Whether so many calls are in flight that a new one would mostly wait. This is only a hint.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.shared.slot.try_lock().is_ok_and(|slot| slot.connection.as_ref().is_some_and(|connection| connection.is_crowded()))
@@ -244,7 +241,6 @@ impl RpcClient {
     }
 
     /// Like [`call`](Self::call), but returns a refusal with its reason.
-    #[doc(hidden)]
     pub async fn call_with_refusal<M: Method>(&self, args: &M::Args) -> Result<Result<M::Success, HQueueError>, ClientError> {
         let (body, address) = self.exchange(M::name_for(args), M::encode_args(Protocol::Binary, args).into()).await?;
         M::decode_result(Protocol::Binary, &body).map_err(|e| ClientError::BadReply { address, reason: e.to_string() })

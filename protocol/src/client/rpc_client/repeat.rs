@@ -1,4 +1,4 @@
-//! What an application's calls do when their connection goes silent. This is not a stable API.
+//! What an application's calls do when their connection goes silent.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -28,7 +28,6 @@ pub(super) enum OnSilence {
 #[derive(Debug, Default)]
 pub struct Pipeline(Weak<Connection>);
 
-#[doc(hidden)]
 impl RpcClient {
     /// From the next connection on, one that owes replies and goes silent takes no new calls. This also applies to clones.
     pub fn replace_silent_connections(&self) {

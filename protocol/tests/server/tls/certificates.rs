@@ -16,8 +16,7 @@ fn broker(params: &mut CertificateParams) {
 }
 
 fn caller(address: &str, tls: Option<TlsConnector>, allow: AllowList) -> EndpointCaller {
-    let mut dial = DialOptions::default();
-    (dial.tls, dial.allow) = (tls, Some(Arc::new(allow)));
+    let dial = DialOptions { tls, allow: Some(Arc::new(allow)), ..DialOptions::default() };
     let options = EndpointOptions { detect_timeout: PATIENCE, ..EndpointOptions::new(address) };
     EndpointCaller::new(options, Arc::new(EndpointMemory::with_dialer(Dialer::new(address, dial))))
 }

@@ -42,8 +42,10 @@ fn config(ca: &Ca, version: &'static SupportedProtocolVersion, policy: Policy<'_
 /// Starts a server that tells each client whether it presented a certificate. Its configuration can be replaced.
 async fn serve(ca: &Ca, config: Arc<ServerConfig>) -> (Dialer, Arc<Mutex<Arc<ServerConfig>>>) {
     let (listener, config) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(Mutex::new(config)));
-    let mut options = DialOptions::default();
-    options.tls = Some(TlsConnector::with_optional_identity(ca.roots(), &ca.issue("broker.test", |_| {})).unwrap());
+    let options = DialOptions {
+        tls: Some(TlsConnector::with_optional_identity(ca.roots(), &ca.issue("broker.test", |_| {})).unwrap()),
+        ..DialOptions::default()
+    };
     let (dialer, current) = (Dialer::new(format!("tls://{}", listener.local_addr().unwrap()), options), config.clone());
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {

@@ -1,4 +1,4 @@
-//! A task's own slots. The conformance suite tests the drain, hung jobs and older brokers.
+//! A task's own slots. The conformance suite tests the drain and hung jobs.
 
 use std::num::NonZeroU16;
 

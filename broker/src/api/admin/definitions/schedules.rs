@@ -58,13 +58,15 @@ impl Declared {
     fn read(settings: Settings, max_message_bytes: usize) -> Result<Self, PlanError> {
         let as_typed = |text: &str| Ok(text.to_owned());
         let mut given = Given::new(settings)?;
-        let mut naming = Naming::default();
-        naming.name = given.parse("name", as_typed)?.unwrap_or_default();
-        naming.cron = given.parse("cron", as_typed)?;
-        naming.time_zone = given.parse("time-zone", as_typed)?;
-        naming.every_ms = given.parse("every", values::millis)?;
-        let mut options = PublishOptions::default();
-        options.key = given.take("key", bytes)?.filter(|key| !key.is_empty());
+        let naming = Naming {
+            name: given.parse("name", as_typed)?.unwrap_or_default(),
+            cron: given.parse("cron", as_typed)?,
+            time_zone: given.parse("time-zone", as_typed)?,
+            every_ms: given.parse("every", values::millis)?,
+            ..Naming::default()
+        };
+        let mut options =
+            PublishOptions { key: given.take("key", bytes)?.filter(|key| !key.is_empty()), ..PublishOptions::default() };
         let topic = given.take("topic", bytes)?.unwrap_or_default();
         let value = given.take("value", bytes)?.unwrap_or_default();
         let headers = given.take("headers", |value| table(value, bytes))?.unwrap_or_default();

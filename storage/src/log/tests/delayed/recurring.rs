@@ -140,9 +140,7 @@ async fn only_another_rule_or_another_start_moves_a_schedule() {
 async fn a_schedule_that_cannot_be_evaluated_is_reported_and_catches_up_later() {
     let rig = Rig::simulated();
     let mut owner = Owner::start(&rig).await;
-    let mut naming = Naming::default();
-    naming.cron = Some("* * * * *".to_owned());
-    naming.time_zone = Some("Asia/Tokyo".to_owned());
+    let naming = Naming { cron: Some("* * * * *".to_owned()), time_zone: Some("Asia/Tokyo".to_owned()), ..Naming::default() };
     let first = owner.declare("tokyo", Recurrence::of(&naming).unwrap().unwrap(), Start::Now).await;
     owner.declare("other", EVERY_MINUTE, Start::At(first)).await;
     owner.rename_zone(b"Tokyo", b"Tokyx").await;

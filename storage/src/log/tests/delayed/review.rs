@@ -13,8 +13,7 @@ const DAY_MS: i64 = 24 * HOUR_MS;
 const HOURLY: Recurrence = Recurrence::Every { ms: HOUR_MS };
 
 fn hourly_rules() -> [Recurrence; 2] {
-    let mut naming = Naming::default();
-    naming.cron = Some("@hourly".to_owned());
+    let naming = Naming { cron: Some("@hourly".to_owned()), ..Naming::default() };
     [HOURLY, Recurrence::of(&naming).unwrap().unwrap()]
 }
 
