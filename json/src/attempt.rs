@@ -3,7 +3,7 @@
 use hqueue_protocol::generated::{TAttempt, TAttempts, TResent};
 use serde::Serialize;
 
-use crate::text::{id, job_id, list, lossy, rfc3339};
+use crate::text::{id, list, lossy, rfc3339};
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -71,7 +71,7 @@ pub struct Attempt {
 impl From<TAttempt> for Attempt {
     fn from(attempt: TAttempt) -> Self {
         Self {
-            job_id: attempt.job_i_d.or_else(|| job_id(attempt.partition, attempt.first.as_ref().map(id))).unwrap_or_default(),
+            job_id: attempt.job_i_d.unwrap_or_default(),
             at: rfc3339(attempt.time_ms.unwrap_or_default()),
             partition: attempt.partition.unwrap_or_default(),
             id: id(&attempt.first.unwrap_or_default()).to_string(),

@@ -111,7 +111,7 @@ impl From<TSubscriptionStatus> for Subscription {
             delivered: status.delivered.unwrap_or_default(),
             failed: status.failed.unwrap_or_default(),
             expired_messages: status.expired_messages.unwrap_or_default(),
-            total_expired: status.total_expired.or(status.expired_messages).filter(|count| *count > 0),
+            total_expired: status.total_expired.filter(|count| *count > 0),
             total_skipped: status.total_skipped.filter(|count| *count > 0),
             dead_lettered: status.dead_lettered.unwrap_or_default(),
             last_error: status.last_error,

@@ -17,7 +17,7 @@ use serde_json::json;
 use super::add_subscriber::warn_about_earlier_jobs;
 use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
-use crate::definitions::{self, QueueEntry, inline, list_schedules, require_schedules};
+use crate::definitions::{self, QueueEntry, inline, list_schedules};
 use crate::failure::Failure;
 use crate::output::print_json;
 use crate::progress;
@@ -60,9 +60,6 @@ impl Apply {
         }
         let admin = self.connection.open().await?.admin();
         let existing = admin.list_queues().await?;
-        if let Some((name, _)) = queues.iter().find(|(_, queue)| !queue.definition.schedules.is_empty()) {
-            require_schedules(&admin, name).await?;
-        }
         warn_about_case(existing.iter().map(|queue| &queue.name), queues.keys());
         let applier = Applier {
             file: &file,

@@ -15,7 +15,7 @@ use hqueue_protocol::rpc::{
 use hqueue_protocol::{JobId, duration};
 use hqueue_storage::delayed::Handle;
 
-use super::selector::{SelectorFlags, counted, unsupported};
+use super::selector::{SelectorFlags, counted};
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -113,11 +113,11 @@ impl Delayed {
             with_message: false,
         };
         if self.action == Action::List {
-            let mut found = hqueue.admin().call_named::<FindNamed>(&args).await?;
+            let mut found = hqueue.admin().call::<FindNamed>(&args).await?;
             found.truncate(self.limit.unwrap_or(1));
             return self.print_page(found);
         }
-        let found = if key == Some(name.as_bytes()) { hqueue.admin().call_named::<FindNamed>(&args).await? } else { Vec::new() };
+        let found = if key == Some(name.as_bytes()) { hqueue.admin().call::<FindNamed>(&args).await? } else { Vec::new() };
         if !hqueue.queue(&self.queue)?.cancel_named(name, key).await? {
             let owner = key.map_or_else(|| "without a key".to_owned(), |key| format!("with the key {}", escaped(key)));
             let name = escaped(name.as_bytes());
@@ -170,12 +170,12 @@ impl Delayed {
         if !selector.selects_all() {
             let limit = u16::try_from(wanted).unwrap_or(PAGE).clamp(1, PAGE).into();
             let args = SelectDelayedArgs { queue_name, selector: selector.into(), only_schedules: self.schedules, cursor, limit };
-            let page = admin.call_if_supported::<SelectDelayed>(&args).await?.ok_or_else(unsupported)?;
+            let page = admin.call::<SelectDelayed>(&args).await?;
             return Ok((page.puts.unwrap_or_default(), page.cursor));
         }
         let limit = PAGE.into();
         let puts = if self.schedules {
-            admin.call_named::<ListSchedules>(&ListSchedulesArgs { queue_name, after_handle: cursor, limit }).await?
+            admin.call::<ListSchedules>(&ListSchedulesArgs { queue_name, after_handle: cursor, limit }).await?
         } else {
             admin.call::<ListDelayed>(&ListDelayedArgs { queue_name, after_handle: cursor, limit }).await?
         };
@@ -222,12 +222,12 @@ impl Delayed {
         let bar = progress::messages(None, if dry_run { "found" } else { "cancelled" });
         let mut total = CancelledJobs::default();
         loop {
-            let step = hqueue.admin().call_if_supported::<CancelDelayedJobs>(&args).await;
+            let step = hqueue.admin().call::<CancelDelayedJobs>(&args).await;
             if step.is_err() && !dry_run && total.messages > 0 {
                 bar.finish_and_clear();
                 say(format_args!("at least {} cancelled: repeat the command for the rest", total.messages));
             }
-            let step = CancelledJobs::from(step?.ok_or_else(unsupported)?);
+            let step = CancelledJobs::from(step?);
             total.messages += step.messages;
             total.schedules += step.schedules;
             total.mixed += step.mixed;
@@ -268,7 +268,7 @@ impl Delayed {
         last.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// One page. It only serves a note, so the cancellation goes ahead if an old or offline broker cannot list it.
+    /// One page. It only serves a note, so the cancellation goes ahead if the schedules cannot be listed.
     async fn schedules_from_first_handle(&self, hqueue: &HQueue) -> Option<Vec<TDelayedPut>> {
         let first: Handle = self.handles.iter().min()?.parse().ok()?;
         let after_handle = Handle::last_before(first.due_ms()).to_string();

@@ -49,10 +49,6 @@ impl Verb {
         }
     }
 
-    fn unsupported(self) -> Failure {
-        Failure::failed(format!("the broker cannot {} jobs; upgrade it", self.infinitive()))
-    }
-
     /// Why the broker has left a job in this state unchanged.
     fn obstacle(self, state: JobState) -> String {
         let text = match (self, state) {
@@ -104,10 +100,9 @@ impl JobChange {
         let subscriber = self.subscriber.clone().into();
         let job_id = job.to_string();
         let change = match verb {
-            Verb::Cancel => admin.call_if_supported::<CancelJob>(&CancelJobArgs { queue_name, job_id, subscriber }).await?,
-            Verb::Retry => admin.call_if_supported::<RetryJob>(&RetryJobArgs { queue_name, job_id, subscriber }).await?,
+            Verb::Cancel => admin.call::<CancelJob>(&CancelJobArgs { queue_name, job_id, subscriber }).await?,
+            Verb::Retry => admin.call::<RetryJob>(&RetryJobArgs { queue_name, job_id, subscriber }).await?,
         };
-        let change = change.ok_or_else(|| verb.unsupported())?;
         let is_applied = change.applied == Some(true);
         let status = change.status.clone().map(JobStatus::from).unwrap_or_default();
         let state = status.state;
@@ -176,14 +171,14 @@ impl JobChange {
         let step = match verb {
             Verb::Cancel => {
                 let args = CancelJobsArgs { queue_name, subscriber, selector, cursor, dry_run };
-                admin.call_if_supported::<CancelJobs>(&args).await?
+                admin.call::<CancelJobs>(&args).await?
             }
             Verb::Retry => {
                 let args = RetryJobsArgs { queue_name, subscriber, selector, cursor, dry_run };
-                admin.call_if_supported::<RetryJobs>(&args).await?
+                admin.call::<RetryJobs>(&args).await?
             }
         };
-        step.ok_or_else(|| verb.unsupported())
+        Ok(step)
     }
 }
 

@@ -8,12 +8,10 @@ use hqueue::{Admin, JobState};
 use hqueue_json::JobSelector;
 use hqueue_protocol::duration;
 use hqueue_protocol::generated::{TJob, TJobs};
-use hqueue_protocol::rpc::{
-    ListJobs, ListJobsArgs, ListJobsByStateArgs, ListTopicJobs, ListTopicJobsArgs, SelectJobs, SelectJobsArgs,
-};
+use hqueue_protocol::rpc::{ListJobs, ListJobsArgs, ListJobsByStateArgs, SelectJobs, SelectJobsArgs};
 
 use super::jobs_by_state::{self, State};
-use super::selector::{SelectorFlags, counted, unsupported};
+use super::selector::{SelectorFlags, counted};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::cells::{arguments, bytes, or_dash, text};
@@ -120,13 +118,7 @@ impl Jobs {
             return Ok(admin.call::<ListJobs>(&ListJobsArgs { queue_name, subscriber, limit }).await?);
         }
         let args = SelectJobsArgs { queue_name, subscriber, selector: selector.into(), limit };
-        if let Some(jobs) = admin.call_if_supported::<SelectJobs>(&args).await? {
-            return Ok(jobs);
-        }
-        // A broker of 0.1.4 can list the running and waiting jobs of a topic.
-        let topic = selector.topic.clone().filter(|_| selector.key.is_none()).ok_or_else(unsupported)?;
-        let args = ListTopicJobsArgs { queue_name: args.queue_name, subscriber: args.subscriber, topic, limit };
-        admin.call_if_supported::<ListTopicJobs>(&args).await?.ok_or_else(unsupported)
+        Ok(admin.call::<SelectJobs>(&args).await?)
     }
 }
 

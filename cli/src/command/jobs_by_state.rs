@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 use hqueue::{Admin, JobState, JobStatus};
 use hqueue_json::{JobPage, rfc3339};
-use hqueue_protocol::generated::{TJobPage, TListedJob};
+use hqueue_protocol::generated::TListedJob;
 use hqueue_protocol::rpc::{ListJobsByState, ListJobsByStateArgs};
 
 use super::selector::flag;
@@ -51,7 +51,7 @@ impl From<State> for JobState {
 }
 
 pub(super) async fn print_page(admin: &Admin, args: &ListJobsByStateArgs) -> Result<(), Failure> {
-    print_json(&JobPage::from(fetch(admin, args).await?))
+    print_json(&JobPage::from(admin.call::<ListJobsByState>(args).await?))
 }
 
 /// Prints the first page that has jobs, and says how to get the next one.
@@ -60,7 +60,7 @@ pub(super) async fn print_table(admin: &Admin, mut args: ListJobsByStateArgs) ->
     let began = Instant::now();
     let mut warnings = Vec::new();
     let (jobs, cursor) = loop {
-        let page = fetch(admin, &args).await?;
+        let page = admin.call::<ListJobsByState>(&args).await?;
         for warning in page.warnings.into_iter().flatten() {
             if !warnings.contains(&warning) {
                 warn(&warning);
@@ -91,11 +91,6 @@ pub(super) async fn print_table(admin: &Admin, mut args: ListJobsByStateArgs) ->
         (false, None) => {}
     }
     Ok(())
-}
-
-async fn fetch(admin: &Admin, args: &ListJobsByStateArgs) -> Result<TJobPage, Failure> {
-    let page = admin.call_if_supported::<ListJobsByState>(args).await?;
-    page.ok_or_else(|| Failure::failed("the broker cannot list jobs by state; upgrade it"))
 }
 
 fn row(job: TListedJob) -> Vec<String> {

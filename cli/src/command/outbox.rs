@@ -60,8 +60,7 @@ impl Outbox {
 
 async fn forget(connection: &Connection) -> Result<(), Failure> {
     let admin = connection.open().await?.admin();
-    let forgotten = admin.call_if_supported::<ForgetOutboxes>(&ForgetOutboxesArgs {}).await?;
-    let forgotten = forgotten.ok_or_else(|| Failure::failed("the broker does not support outbox forget; upgrade it"))?;
+    let forgotten = admin.call::<ForgetOutboxes>(&ForgetOutboxesArgs {}).await?;
     if connection.is_json() {
         return print_json(&serde_json::json!({ "forgotten": forgotten }));
     }

@@ -6,7 +6,7 @@ use hqueue_json::JobSelector;
 use hqueue_protocol::rpc::{ResumeJobs, ResumeJobsArgs};
 
 use super::message_argument::{IdOrJob, locate};
-use super::selector::{SelectorFlags, counted, unsupported};
+use super::selector::{SelectorFlags, counted};
 use super::unpause::note_paused_topics;
 use crate::confirm::done;
 use crate::connection::Connection;
@@ -77,11 +77,7 @@ impl Resume {
         let Self { queue, subscriber, .. } = self;
         let args =
             ResumeJobsArgs { queue_name: queue.clone().into(), subscriber: subscriber.clone().into(), selector: selector.into() };
-        if let Some(ended) = admin.call_if_supported::<ResumeJobs>(&args).await? {
-            return Ok((ended.waits.unwrap_or_default(), ended.exact == Some(true)));
-        }
-        // A broker of 0.1.4 can resume a whole key.
-        let ended = admin.resume_key(queue, subscriber, selector.only_key().ok_or_else(unsupported)?).await?;
-        Ok((ended.waits, ended.is_exact))
+        let ended = admin.call::<ResumeJobs>(&args).await?;
+        Ok((ended.waits.unwrap_or_default(), ended.exact == Some(true)))
     }
 }

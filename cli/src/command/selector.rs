@@ -5,7 +5,6 @@ use std::ffi::OsString;
 use clap::Args;
 use hqueue_json::JobSelector;
 
-use crate::failure::Failure;
 use crate::values;
 
 #[derive(Args, Debug, Default, PartialEq)]
@@ -45,10 +44,6 @@ pub(super) fn including_set_aside(count: i64, is_exact: bool) -> String {
         (_, false) => format!("at least {count}"),
     };
     format!(" (including {amount} that an operator had set aside on purpose)")
-}
-
-pub(super) fn unsupported() -> Failure {
-    Failure::failed("the broker does not support this selection of jobs by topic or key; upgrade it")
 }
 
 /// The flags for a command that the user can paste into a shell.

@@ -6,11 +6,11 @@ use clap::{ArgGroup, Args};
 use hqueue::{Admin, InterruptTarget, Interrupted, MessageId, Placed};
 use hqueue_json::{JobSelector, SkippedJobs};
 use hqueue_protocol::generated::TSkippedJobs;
-use hqueue_protocol::rpc::{SkipJobs, SkipJobsArgs, SkipKey, SkipKeyArgs};
+use hqueue_protocol::rpc::{SkipJobs, SkipJobsArgs};
 use serde_json::json;
 
 use super::message_argument::{IdOrJob, locate};
-use super::selector::{SelectorFlags, as_flags, counted, unsupported};
+use super::selector::{SelectorFlags, as_flags, counted};
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -175,14 +175,7 @@ impl Skip {
         let queue_name = self.queue.clone().into();
         let subscriber = self.subscriber.clone().into();
         let args = SkipJobsArgs { queue_name, subscriber, selector: selector.into(), dry_run };
-        if let Some(jobs) = admin.call_if_supported::<SkipJobs>(&args).await? {
-            return Ok(jobs);
-        }
-        // A broker of 0.1.3 or 0.1.4 can skip a whole key, but cannot search the delayed messages.
-        let key = selector.only_key().ok_or_else(unsupported)?.to_vec();
-        let args = SkipKeyArgs { queue_name: args.queue_name, subscriber: args.subscriber, key, dry_run };
-        let skipped = admin.call_if_supported::<SkipKey>(&args).await?.ok_or_else(unsupported)?;
-        Ok(TSkippedJobs::new(skipped.messages, skipped.remaining, true, 0, false))
+        Ok(admin.call::<SkipJobs>(&args).await?)
     }
 
     /// Delayed messages belong to the queue and not to one subscriber, so a skip leaves them.

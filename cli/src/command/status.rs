@@ -62,12 +62,11 @@ impl Status {
 
     async fn show_cluster(&self, admin: &Admin) -> Result<(), Failure> {
         let status = admin.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?;
-        let is_json = self.connection.is_json();
-        let subscribers = if is_json { Subscribers::new() } else { subscribers(admin, &status).await };
         let problems = Problems::of_cluster(&status).with_job_ids(self.job_ids);
-        self.keep_checking(if is_json {
+        self.keep_checking(if self.connection.is_json() {
             print_json(&hqueue_json::ClusterStatus::from(status))
         } else {
+            let subscribers = subscribers(admin, &status).await;
             print_cluster_text(&ClusterReport::read(status), &subscribers, &problems)
         })?;
         if self.check { problems.check() } else { Ok(()) }

@@ -6,5 +6,5 @@ mod schedules;
 mod write;
 
 pub(crate) use self::read::{QueueEntry, read};
-pub(crate) use self::schedules::{list_schedules, read_schedules, require_schedules};
+pub(crate) use self::schedules::{list_schedules, read_schedules};
 pub(crate) use self::write::{inline, write_queue};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue::{Admin, Error, ErrorCode};
+use hqueue::{Admin, Error};
 use hqueue_json::definition::{ScheduleName, Settings, is_schedule, schedule_settings};
 use hqueue_protocol::generated::TDelayedPut;
 use hqueue_protocol::rpc::{FindNamed, FindNamedArgs, ListSchedules, ListSchedulesArgs};
@@ -19,15 +19,12 @@ const PIPELINED_READS: usize = 128;
 /// Larger schedules are read one at a time, to spare the broker's memory.
 const SMALL_BYTES: i64 = 64 << 10;
 
-/// Returns the schedules by name. A cluster that does not support schedules has none.
+/// Returns the schedules by name.
 pub(crate) async fn list_schedules(admin: &Admin, queue: &str) -> Result<BTreeMap<ScheduleName, TDelayedPut>, Error> {
     let mut args = ListSchedulesArgs { queue_name: queue.into(), after_handle: String::new(), limit: PAGE.into() };
     let mut all = BTreeMap::new();
     loop {
-        let page = match admin.call_named::<ListSchedules>(&args).await {
-            Err(error) if all.is_empty() && error.code() == Some(ErrorCode::WrongState) => return Ok(all),
-            page => page?,
-        };
+        let page = admin.call::<ListSchedules>(&args).await?;
         let next = page.get(usize::from(PAGE) - 1).and_then(|last| last.handle.clone());
         // A schedule that comes due meanwhile is listed twice.
         all.extend(page.into_iter().map(|put| (ScheduleName::of(&put), put)));
@@ -48,18 +45,10 @@ pub(crate) async fn read_schedules(connection: &Connection, admin: &Admin, queue
         let name = put.name.unwrap_or_default();
         let args = FindNamedArgs { queue_name: queue.into(), name, key: put.key.unwrap_or_default(), with_message: true };
         async move {
-            let found = admin.call_named::<FindNamed>(&args).await?;
+            let found = admin.call::<FindNamed>(&args).await?;
             Ok(found.iter().find(|put| is_schedule(put)).and_then(schedule_settings))
         }
     };
     let reads = stream::iter(listed.into_values().zip(admins.iter().cycle())).map(read).buffered(PIPELINED_READS);
     reads.try_filter_map(|settings| std::future::ready(Ok(settings))).try_collect().await
-}
-
-/// Fails for a broker that would only call a definition with schedules invalid.
-pub(crate) async fn require_schedules(admin: &Admin, queue: &str) -> Result<(), Error> {
-    match admin.list_schedules(queue, None, 1).await {
-        Err(error) if error.code() == Some(ErrorCode::WrongState) => Err(error),
-        _ => Ok(()),
-    }
 }

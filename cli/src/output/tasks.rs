@@ -91,7 +91,7 @@ fn write_workers(out: &mut impl Write, report: &SubscriptionReport) -> io::Resul
 fn by_process(workers: &[WorkerReport]) -> Vec<Vec<&WorkerReport>> {
     let mut processes = BTreeMap::<_, Vec<_>>::new();
     for worker in workers {
-        processes.entry(worker.process.as_ref().unwrap_or(&worker.name)).or_default().push(worker);
+        processes.entry(&worker.process).or_default().push(worker);
     }
     let mut processes: Vec<_> = processes.into_values().collect();
     for process in &mut processes {

@@ -67,8 +67,7 @@ impl Admin {
             report.error = step.error.or(report.error);
             progress(&report);
             resume_id = step.resume_i_d;
-            // Release 0.1.0 sets only `more`.
-            if resume_id.is_none() && step.more != Some(true) {
+            if resume_id.is_none() {
                 return Ok(report);
             }
         }

@@ -7,7 +7,7 @@ use hqueue_protocol::generated::TDelayedPut;
 use hqueue_protocol::rpc;
 
 use super::{Admin, DelayedExplanation};
-use crate::error::{Error, ErrorCode};
+use crate::error::Error;
 
 /// A pending delayed put, from [`Admin::list_delayed`](crate::Admin::list_delayed).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl Admin {
     pub async fn list_schedules(&self, queue: &str, after: Option<&str>, limit: u16) -> Result<Vec<DelayedPut>, Error> {
         let after_handle = after.unwrap_or_default().to_owned();
         let args = rpc::ListSchedulesArgs { queue_name: queue.into(), after_handle, limit: limit.into() };
-        Ok(self.call_named::<rpc::ListSchedules>(&args).await?.into_iter().map(DelayedPut::from).collect())
+        Ok(self.call::<rpc::ListSchedules>(&args).await?.into_iter().map(DelayedPut::from).collect())
     }
 
     /// Like [`explain_message`](Self::explain_message), for the [handle](crate::Published::handle) of a delayed put. Once the put is
@@ -66,13 +66,7 @@ impl Admin {
     ) -> Result<DelayedExplanation, Error> {
         let subscriber = subscriber.unwrap_or_default().into();
         let args = rpc::ExplainDelayedArgs { queue_name: queue.into(), handle: handle.to_owned(), subscriber };
-        match self.client.call::<rpc::ExplainDelayed>(&args).await {
-            Err(error) if error.is_unknown_method() => Err(Error::Refused {
-                code: ErrorCode::WrongState,
-                message: "the broker cannot explain a delayed put; upgrade it".to_owned(),
-            }),
-            explanation => DelayedExplanation::read(explanation?),
-        }
+        DelayedExplanation::read(self.call::<rpc::ExplainDelayed>(&args).await?)
     }
 
     pub(crate) async fn find_named(&self, queue: &str, name: &str, key: Option<&[u8]>) -> Result<Option<DelayedPut>, Error> {
@@ -82,23 +76,11 @@ impl Admin {
             key: key.unwrap_or_default().into(),
             with_message: false,
         };
-        Ok(self.call_named::<rpc::FindNamed>(&args).await?.pop().map(DelayedPut::from))
+        Ok(self.call::<rpc::FindNamed>(&args).await?.pop().map(DelayedPut::from))
     }
 
     pub(crate) async fn cancel_named(&self, queue: &str, name: &str, key: Option<&[u8]>) -> Result<bool, Error> {
         let args = rpc::CancelNamedArgs { queue_name: queue.into(), name: name.to_owned(), key: key.unwrap_or_default().into() };
-        self.call_named::<rpc::CancelNamed>(&args).await
-    }
-
-    /// Like [`call`](Self::call), for a method of named puts. A broker that lacks it gives the code `WrongState`.
-    #[doc(hidden)]
-    pub async fn call_named<M: rpc::Method>(&self, args: &M::Args) -> Result<M::Success, Error> {
-        match self.client.call_with_refusal::<M>(args).await {
-            Err(error) if error.is_unknown_method() => Err(Error::Refused {
-                code: ErrorCode::WrongState,
-                message: "the broker does not support named puts or schedules; upgrade it".to_owned(),
-            }),
-            result => result?.map_err(Error::refused),
-        }
+        self.client.call_with_refusal::<rpc::CancelNamed>(&args).await?.map_err(Error::refused)
     }
 }

@@ -28,7 +28,8 @@ pub struct Explanation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DelayedExplanation {
-    /// `delayed`: the put is pending; `cancelled`: it was cancelled or replaced; or the [state](Explanation::state) of its message.
+    /// `delayed`: the put is pending; `cancelled`: it was cancelled or replaced; `unknown`: the queue has no record of it;
+    /// or the [state](Explanation::state) of its message.
     pub state: String,
     /// A human-readable summary.
     pub text: String,
@@ -36,8 +37,8 @@ pub struct DelayedExplanation {
     pub deliver_at_ms: Option<i64>,
     /// The status of the message, once the put has been released.
     pub message: Option<Explanation>,
-    /// The state that [`Queue::status`](crate::Queue::status) reports. It is `None` from a broker before 0.1.5.
-    pub outcome: Option<JobState>,
+    /// The state that [`Queue::status`](crate::Queue::status) reports.
+    pub outcome: JobState,
     /// One word that says more about the outcome.
     pub outcome_reason: Option<String>,
 }
@@ -107,7 +108,7 @@ impl DelayedExplanation {
             state: read.state.clone().unwrap_or_default(),
             text: read.text.clone().unwrap_or_default(),
             deliver_at_ms: read.deliver_at_ms,
-            outcome: read.outcome.as_deref().map(JobState::read),
+            outcome: read.outcome.as_deref().map(JobState::read).unwrap_or_default(),
             outcome_reason: read.outcome_reason.clone(),
             message: read.id.is_some().then(|| Explanation::read(read)).transpose()?,
         })

@@ -104,11 +104,6 @@ impl Admin {
     pub async fn call_job_status(&self, queue: &str, job_id: &str, subscriber: Option<&str>) -> Result<TJobStatus, Error> {
         let subscriber = subscriber.unwrap_or_default().into();
         let args = GetJobStatusArgs { queue_name: queue.into(), job_id: job_id.to_owned(), subscriber };
-        match self.client.call::<GetJobStatus>(&args).await {
-            Err(error) if error.is_unknown_method() => {
-                Err(Error::Protocol("the broker is too old to report a job's status: upgrade it to 0.1.5 or later".to_owned()))
-            }
-            status => Ok(status?),
-        }
+        self.call::<GetJobStatus>(&args).await
     }
 }

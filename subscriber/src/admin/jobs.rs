@@ -5,7 +5,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 
 use super::Admin;
-use super::waiting::{EndedWaits, too_old};
+use super::waiting::EndedWaits;
 use crate::error::Error;
 
 /// The messages that [`Admin::interrupt`] applies to.
@@ -31,7 +31,7 @@ pub struct Interrupted {
 }
 
 impl Admin {
-    /// Dead-letters running or waiting messages, and cancels their handlers. Requires brokers of version 0.1.4 or later.
+    /// Dead-letters running or waiting messages, and cancels their handlers.
     pub async fn interrupt(&self, queue: &str, subscriber: &str, target: InterruptTarget<'_>) -> Result<Interrupted, Error> {
         self.call_interrupt(queue.into(), subscriber.into(), target, false).await
     }
@@ -41,7 +41,7 @@ impl Admin {
         self.call_interrupt(queue.into(), subscriber.into(), target, true).await
     }
 
-    /// Ends the wait of one message, but not a pause. Requires brokers of version 0.1.4 or later.
+    /// Ends the wait of one message, but not a pause.
     pub async fn resume_message(
         &self,
         queue: &str,
@@ -51,15 +51,13 @@ impl Admin {
     ) -> Result<EndedWaits, Error> {
         let id = TMessageID::new(id.timestamp, id.sequence);
         let args = rpc::ResumeMessageArgs { queue_name: queue.into(), subscriber: subscriber.into(), partition, id };
-        let ended = self.call_if_supported::<rpc::ResumeMessage>(&args).await?;
-        ended.as_ref().map(EndedWaits::read).ok_or_else(|| too_old("resume a single message"))
+        Ok(EndedWaits::read(&self.call::<rpc::ResumeMessage>(&args).await?))
     }
 
     /// Returns whether the job is cancelled now.
     pub(crate) async fn cancel_job(&self, queue: &str, job_id: &str, subscriber: &str) -> Result<bool, Error> {
         let args = rpc::CancelJobArgs { queue_name: queue.into(), job_id: job_id.to_owned(), subscriber: subscriber.into() };
-        let change = self.call_if_supported::<rpc::CancelJob>(&args).await?.ok_or_else(|| too_old("cancel a job by its id"))?;
-        Ok(change.applied == Some(true))
+        Ok(self.call::<rpc::CancelJob>(&args).await?.applied == Some(true))
     }
 
     async fn call_interrupt(
@@ -69,18 +67,17 @@ impl Admin {
         target: InterruptTarget<'_>,
         dry_run: bool,
     ) -> Result<Interrupted, Error> {
-        let result = match target {
+        let TInterrupted { messages, running, remaining } = match target {
             InterruptTarget::Message(partition, id) => {
                 let id = TMessageID::new(id.timestamp, id.sequence);
                 let args = rpc::InterruptMessageArgs { queue_name, subscriber, partition, id, dry_run };
-                self.call_if_supported::<rpc::InterruptMessage>(&args).await?
+                self.call::<rpc::InterruptMessage>(&args).await?
             }
             InterruptTarget::Key(key) => {
                 let args = rpc::InterruptKeyArgs { queue_name, subscriber, key: key.into(), dry_run };
-                self.call_if_supported::<rpc::InterruptKey>(&args).await?
+                self.call::<rpc::InterruptKey>(&args).await?
             }
         };
-        let TInterrupted { messages, running, remaining } = result.ok_or_else(|| too_old("interrupt a job"))?;
         let count = |count: Option<i64>| u64::try_from(count.unwrap_or_default()).unwrap_or_default();
         Ok(Interrupted { messages: count(messages), running: count(running), remaining: count(remaining) })
     }

@@ -17,7 +17,6 @@ mod workload;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hqueue_metadata::Compression;
 use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::{TFilter, TMessageID, TQueueSpec, TSubscriberSpec, TSubscriptionStatus};
@@ -98,7 +97,6 @@ impl Admin {
     /// Like [`create_queue`](Self::create_queue), with further settings.
     pub async fn create_queue_with(&self, spec: &QueueSpec, options: &CreateOptions) -> Result<Vec<String>, Error> {
         let timeout = CALL_TIMEOUT + CREATE_TIMEOUT_PER_PARTITION * spec.partitions.unsigned_abs();
-        let name = &spec.name;
         let spec = TQueueSpec {
             name: Some(spec.name.clone().into_bytes()),
             partitions: Some(spec.partitions),
@@ -114,16 +112,7 @@ impl Admin {
             purpose: options.for_jobs.then(|| "jobs".to_owned()),
             dedup_window_ms: options.dedup_window.map(|window| i64::try_from(window.as_millis()).unwrap_or(i64::MAX).max(1)),
         };
-        let mut notices = self.client.with_call_timeout(timeout).call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?;
-        notices.extend(self.ignored_compression(name, options.compression).await);
-        Ok(notices)
-    }
-
-    /// Returns a notice if the broker is too old to know the setting, which it then skips without an error.
-    async fn ignored_compression(&self, queue: &str, wanted: Option<Compression>) -> Option<String> {
-        wanted.filter(|wanted| *wanted != Compression::None)?;
-        let queue = self.client.call::<rpc::DescribeQueue>(&rpc::DescribeQueueArgs { queue_name: queue.into() }).await.ok()?;
-        queue.compression.is_none().then(|| "The queue stays uncompressed, because this broker is older than 0.1.2.".to_owned())
+        self.call_within::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }, timeout).await
     }
 
     /// Lists the queues.
@@ -170,9 +159,7 @@ impl Admin {
     async fn alter(&self, queue: &str, changes: &QueueChanges, dry_run: bool) -> Result<Vec<String>, Error> {
         let timeout = CALL_TIMEOUT * 2 + CREATE_TIMEOUT_PER_PARTITION * changes.partitions.map_or(0, i32::unsigned_abs);
         let args = rpc::AlterQueueArgs { queue_name: queue.into(), changes: changes.to_wire(), dry_run };
-        let mut consequences = self.client.with_call_timeout(timeout).call::<rpc::AlterQueue>(&args).await?;
-        consequences.extend(self.ignored_compression(queue, changes.compression).await);
-        Ok(consequences)
+        self.call_within::<rpc::AlterQueue>(&args, timeout).await
     }
 
     /// Lists up to `limit` (1 to 10,000) pending delayed puts, earliest first. `after` is the last handle of the previous page.
@@ -262,12 +249,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn subscriber_status(&self, queue: &str, subscriber: &str) -> Result<Option<TSubscriptionStatus>, Error> {
         let args = rpc::SubscriberStatusArgs { queue_name: queue.into(), subscriber: subscriber.into() };
-        let listed = match self.client.call::<rpc::SubscriberStatus>(&args).await {
-            Err(error) if error.is_unknown_method() => {
-                self.call::<rpc::ListSubscribers>(&rpc::ListSubscribersArgs { queue_name: args.queue_name }).await?
-            }
-            status => status?.subscriptions.unwrap_or_default(),
-        };
+        let listed = self.call::<rpc::SubscriberStatus>(&args).await?.subscriptions.unwrap_or_default();
         Ok(listed.into_iter().find(|status| status.name.as_deref() == Some(subscriber.as_bytes())))
     }
 
@@ -347,12 +329,8 @@ impl Admin {
 
     /// Changes a subscriber's addresses, topics, secrets and options together. Its checkpoints are kept.
     pub async fn update_subscriber(&self, queue: &str, subscriber: &str, changes: &SubscriberChanges) -> Result<(), Error> {
-        let wire = changes.to_wire();
-        if wire.addresses.is_none() && wire.topics.is_none() && wire.filter.is_none() && wire.secrets.is_none() {
-            // Brokers of earlier releases support this call too.
-            return self.set_subscriber(queue, subscriber, &changes.options).await;
-        }
-        let args = rpc::UpdateSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into(), changes: wire };
+        let args =
+            rpc::UpdateSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into(), changes: changes.to_wire() };
         Ok(self.client.call::<rpc::UpdateSubscriber>(&args).await?)
     }
 

@@ -131,7 +131,7 @@ impl ClusterReport {
         let queues = status.queues.iter_mut().flatten();
         let dead_letters = queues.filter_map(|queue| Some((text(queue.name.clone()), queue.dead_letters.take()?))).collect();
         let is_partial = status.partial == Some(true);
-        let uncounted = status.queues.iter().flatten().filter(|queue| queue.lag_partial.unwrap_or(queue.offline > Some(0)));
+        let uncounted = status.queues.iter().flatten().filter(|queue| queue.lag_partial == Some(true));
         let partial_lags = uncounted.map(|queue| text(queue.name.clone())).collect();
         Self {
             versions,

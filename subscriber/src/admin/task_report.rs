@@ -21,7 +21,7 @@ pub struct TaskReport {
     pub dead: i64,
     /// Jobs that the task's `expires` or `missed` has skipped.
     pub skipped: i64,
-    /// `None` from a broker before 0.1.5.
+    /// `None` if the jobs could not all be counted, as when a partition is offline.
     pub workload: Option<TaskWorkload>,
     /// The time that all attempts ran.
     pub run_time: Duration,
@@ -62,8 +62,8 @@ pub struct WorkerReport {
     pub tasks: Option<Vec<Bytes>>,
     /// How long it has had no free slot and finished nothing. `None` while it has a free slot.
     pub full_for: Option<Duration>,
-    /// An opaque value that the entries of one process share. `None` from a broker before 0.1.5.
-    pub process: Option<String>,
+    /// An opaque value that the entries of one process share.
+    pub process: String,
     /// Whether these are a task's own slots.
     pub own_slots: bool,
 }
@@ -103,7 +103,7 @@ impl WorkerReport {
             running: worker.running.unwrap_or_default(),
             tasks: worker.tasks.map(|tasks| tasks.into_iter().map(Bytes::from).collect()),
             full_for: worker.full_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())),
-            process: worker.process,
+            process: worker.process.unwrap_or_default(),
             own_slots: worker.own_slots.unwrap_or_default(),
         }
     }

@@ -277,22 +277,14 @@ impl Dlq {
         named.iter().map(resolve).collect()
     }
 
-    /// The id and partition of each dead letter that has one of these sorted ids.
+    /// The id and partition of each dead letter that has one of these ids.
     async fn locate(&self, hqueue: &HQueue, wanted: &[MessageId]) -> Result<BTreeSet<(MessageId, i16)>, Failure> {
         let mut found = BTreeSet::new();
         for ids in wanted.chunks(IDS_PER_CALL) {
             let ids = ids.iter().map(|id| TMessageID::new(id.timestamp, id.sequence)).collect();
             let args =
                 LocateDeadLettersArgs { queue_name: self.queue.clone().into(), subscriber: self.subscriber.clone().into(), ids };
-            let Ok(located) = hqueue.admin().call::<LocateDeadLetters>(&args).await else {
-                // Older brokers lack that method. Any other error recurs here.
-                self.read(hqueue, |DeadLetter { message, .. }, _| {
-                    found.extend(wanted.binary_search(&message.id).map(|_| (message.id, message.partition)));
-                    Ok(())
-                })
-                .await?;
-                break;
-            };
+            let located = hqueue.admin().call::<LocateDeadLetters>(&args).await?;
             let read = |TDeadLetterID { partition, id }| {
                 id.and_then(|id| Some((MessageId::new(id.timestamp?, id.sequence_i_d?), partition?)))
             };
