@@ -3,7 +3,7 @@
 use hqueue_protocol::generated::{TCancelledJobs, TJob, TJobs, TSkippedJobs};
 use serde::Serialize;
 
-use crate::text::{id, list, lossy, rfc3339};
+use crate::text::{id, job_id, list, lossy, rfc3339};
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -84,7 +84,8 @@ struct Job {
 impl From<TJob> for Job {
     fn from(job: TJob) -> Self {
         Self {
-            job_id: job.job_i_d.unwrap_or_default(),
+            // The broker sends no job id if it cannot read the message.
+            job_id: job.job_i_d.or_else(|| job_id(job.partition, job.id.as_ref().map(id))).unwrap_or_default(),
             partition: job.partition.unwrap_or_default(),
             id: id(&job.id.unwrap_or_default()).to_string(),
             topic: job.topic.as_deref().map(lossy),

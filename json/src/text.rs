@@ -29,8 +29,13 @@ pub(crate) fn id(id: &TMessageID) -> MessageId {
 }
 
 /// The job id that a message has by its position, which also finds a job that was delayed.
+pub(crate) fn job_id(partition: Option<i16>, id: Option<MessageId>) -> Option<String> {
+    Some(JobId::Stored { partition: partition?, id: id? }.to_string())
+}
+
+/// Like [`job_id`], for a message id in its text form.
 pub(crate) fn job_id_of_text(partition: Option<i16>, id: Option<&str>) -> Option<String> {
-    Some(JobId::Stored { partition: partition?, id: id?.parse().ok()? }.to_string())
+    job_id(partition, id.and_then(|id| id.parse().ok()))
 }
 
 pub(crate) fn list<T, U: From<T>>(items: Option<Vec<T>>) -> Vec<U> {

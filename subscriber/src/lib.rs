@@ -193,11 +193,10 @@ pub use hqueue_protocol::position::{BadPosition, Position};
 pub use hqueue_protocol::tls;
 
 pub use self::admin::{
-    Admin, BlockedPartition, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedExplanation,
-    DelayedPut, EndedWaits, Explanation, InterruptTarget, Interrupted, JobState, JobStatus, KeyReport, MessageStanding,
-    PartitionReport, PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary,
-    RedriveReport, Redriven, SkippedKey, SkippedMessages, SubscriberChanges, SubscriberSpec, SubscriptionReport,
-    SubscriptionStatus, TaskReport, TaskWorkload, WhenFull, WorkerReport, Workload,
+    Admin, BlockedPartition, BrokerStatus, CallDetails, ClusterStatus, DelayedExplanation, DelayedPut, EndedWaits, Explanation,
+    InterruptTarget, Interrupted, JobState, JobStatus, KeyReport, MessageStanding, PartitionStatus, QueueChanges,
+    QueueDescription, QueueSpec, QueueStatus, QueueSummary, RedriveReport, SkippedKey, SkippedMessages, SubscriberChanges,
+    SubscriberSpec, SubscriptionStatus, TaskReport, TaskWorkload, WhenFull, WorkerReport, Workload,
 };
 pub use self::background::BackgroundError;
 pub use self::consume_error::{BatchError, ConsumeError};

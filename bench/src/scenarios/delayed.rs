@@ -80,7 +80,7 @@ async fn time_to_serve(running: &mut Running, pending: u64) -> Outcome<f64> {
     let hqueue = connect(running).await?;
     hqueue.admin().list_delayed(&queue_name(0), None, 1).await.map_err(failed)?;
     let elapsed = running.process.started.elapsed();
-    let found = hqueue.admin().queue_report(&queue_name(0)).await.map_err(failed)?.delayed_messages;
+    let found = hqueue.admin().queue_status(&queue_name(0)).await.map_err(failed)?.delayed_messages;
     if u64::try_from(found) != Ok(pending) {
         return Err(Failure::Invalid(format!("{found} of {pending} delayed messages are pending")));
     }

@@ -69,8 +69,8 @@ pub(super) async fn warn_about_earlier_jobs(admin: &Admin, queue: &str, subscrib
     if !matches!(subscriber, "tasks" | "celery") {
         return;
     }
-    let warnings = match admin.subscription_report(queue, subscriber).await {
-        Ok(report) => report.warnings,
+    let warnings = match admin.subscription_status(queue, subscriber).await {
+        Ok(status) => status.warnings,
         Err(error) => vec![format!("cannot tell whether it starts after stored jobs: {error}")],
     };
     for warning in warnings {

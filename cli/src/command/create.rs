@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use hqueue::{Compression, CreateOptions, QueueSpec};
+use hqueue::{Compression, QueueSpec};
 use hqueue_protocol::duration;
 
 use super::key_value;
@@ -106,6 +106,9 @@ impl Create {
             max_bytes: self.max_bytes,
             when_full: self.when_full.into(),
             keep_unread: self.keep_unread,
+            dedup_window: self.dedup_window,
+            compression: self.compression,
+            adopt: self.adopt,
             ..QueueSpec::default()
         };
         for (key, value) in self.settings {
@@ -116,11 +119,8 @@ impl Create {
             spec.configuration.insert(key, value);
         }
         let admin = self.connection.open().await?.admin();
-        let mut options = CreateOptions::default();
-        (options.adopt, options.dedup_window) = (self.adopt, self.dedup_window);
-        options.compression = self.compression;
         let notices = tokio::select! {
-            created = admin.create_queue_with(&spec, &options) => created?,
+            created = admin.create_queue(&spec) => created?,
             Some(failure) = show_progress(&self.connection, &spec) => return Err(failure),
         };
         let (plural, ttl) = (if spec.partitions == 1 { "" } else { "s" }, Duration::from_secs(spec.ttl_seconds.unsigned_abs()));

@@ -77,7 +77,7 @@ impl DeleteSubscriber {
 
 /// Some pages of the original have the words the other way round.
 async fn has(admin: &Admin, queue: &str, subscriber: &str) -> bool {
-    admin.subscription_report(queue, subscriber).await.is_ok()
+    admin.subscription_status(queue, subscriber).await.is_ok()
 }
 
 /// The line that was meant, as it is written where we are.

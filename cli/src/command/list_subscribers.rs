@@ -1,7 +1,7 @@
 //! `hqueue list_subscribers`
 
 use clap::Args;
-use hqueue::{Admin, Error, SubscriptionReport};
+use hqueue::{Admin, Error, SubscriptionStatus};
 use hqueue_protocol::generated::TSubscriptionStatus;
 use hqueue_protocol::rpc;
 
@@ -27,8 +27,8 @@ impl ListSubscribers {
             return print_json(&hqueue_json::SubscriberList::from(subscribers));
         }
         let problems = Problems::of_subscribers(&subscribers);
-        let reports: Vec<_> = subscribers.into_iter().map(SubscriptionReport::read).collect::<Result<_, _>>()?;
-        print_subscribers(&reports, &problems)
+        let statuses: Vec<_> = subscribers.into_iter().map(SubscriptionStatus::read).collect::<Result<_, _>>()?;
+        print_subscribers(&statuses, &problems)
     }
 }
 

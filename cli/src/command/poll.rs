@@ -85,10 +85,10 @@ impl Poll {
     /// With a damaged record of waiting messages, a poll returns finished ones too. The subscriber's warnings say how many, until a
     /// commit discards that record.
     async fn warn_about_repeats(&self, admin: &Admin) {
-        if let Ok(Ok(report)) = timeout(STATUS_TIMEOUT, admin.subscription_report(&self.queue, &self.name)).await
-            && report.status.state == "broken"
+        if let Ok(Ok(status)) = timeout(STATUS_TIMEOUT, admin.subscription_status(&self.queue, &self.name)).await
+            && status.state == "broken"
         {
-            for warning in report.warnings {
+            for warning in status.warnings {
                 warn(format_args!("polling can repeat finished messages: {warning}"));
             }
         }

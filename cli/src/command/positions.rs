@@ -6,7 +6,7 @@ use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 
 use encoding_rs_io::DecodeReaderBytesBuilder;
-use hqueue::{Admin, Message, MessageId, Position, Queue, Scan, SubscriptionReport};
+use hqueue::{Admin, Message, MessageId, Position, Queue, Scan, SubscriptionStatus};
 use serde::Deserialize;
 
 use crate::failure::Failure;
@@ -113,7 +113,7 @@ impl Positions {
     /// Moves the subscribers in the partitions that got messages, but never past an unread message from another source.
     pub(super) async fn apply(&self, admin: &Admin, queue: &Queue, name: &str) -> Result<(), Failure> {
         let failed = |error| Failure::failed(format!("cannot move the subscribers: {error}\n{START_OVER}"));
-        let statuses = admin.subscription_reports(name).await.map_err(failed)?;
+        let statuses = admin.list_subscribers(name).await.map_err(failed)?;
         for (&index, partition) in &self.partitions {
             let mut moves: Vec<_> = partition.cursors.iter().filter_map(|cursor| Move::of(cursor, index, &statuses)).collect();
             partition.stop_at_other_messages(queue, index, &mut moves).await.map_err(failed)?;
@@ -135,23 +135,22 @@ impl Positions {
 /// A seek of one subscriber in one partition.
 struct Move<'a> {
     subscriber: &'a str,
-    report: Option<&'a SubscriptionReport>,
+    status: Option<&'a SubscriptionStatus>,
     /// From its first unread id to the target.
     skipped: Range<MessageId>,
     is_cut_short: bool,
 }
 
 impl<'a> Move<'a> {
-    fn of(cursor: &'a Cursor, partition: i16, statuses: &'a [SubscriptionReport]) -> Option<Self> {
-        let report = statuses.iter().find(|report| report.status.name == cursor.subscriber);
-        let checkpoint = report.and_then(|report| report.status.checkpoints.iter().find(|(index, _)| *index == partition));
+    fn of(cursor: &'a Cursor, partition: i16, statuses: &'a [SubscriptionStatus]) -> Option<Self> {
+        let status = statuses.iter().find(|status| status.name == cursor.subscriber);
+        let checkpoint = status.and_then(|status| status.checkpoints.iter().find(|(index, _)| *index == partition));
         let unread = checkpoint.map_or(MessageId::MIN, |(_, id)| id.successor());
-        Some(Self { subscriber: &cursor.subscriber, report, skipped: unread..cursor.next?, is_cut_short: false })
+        Some(Self { subscriber: &cursor.subscriber, status, skipped: unread..cursor.next?, is_cut_short: false })
     }
 
     fn skips(&self, message: &Message) -> bool {
-        self.skipped.contains(&message.id)
-            && self.report.is_none_or(|report| report.filter.matches(&report.status.topics, message))
+        self.skipped.contains(&message.id) && self.status.is_none_or(|status| status.filter.matches(&status.topics, message))
     }
 }
 

@@ -57,7 +57,7 @@ impl Resume {
             let ended = admin.resume_message(queue, subscriber, partition, id).await?;
             (ended.waits, ended.is_exact)
         } else {
-            let ended = admin.end_waits(queue, subscriber).await?;
+            let ended = admin.resume_subscriber(queue, subscriber).await?;
             done(format_args!("resumed subscriber {subscriber} of queue {queue}"));
             (ended.waits, ended.is_exact)
         };

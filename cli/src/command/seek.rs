@@ -69,7 +69,7 @@ impl Seek {
             admin.replay_subscriber(&self.queue, &self.subscriber, position, &self.partitions).await?;
             done(format_args!("subscriber {} of queue {} replays from {typed}", self.subscriber, self.queue));
         } else {
-            let skipped = admin.move_subscriber(&self.queue, &self.subscriber, position, &self.partitions).await?;
+            let skipped = admin.seek_subscriber(&self.queue, &self.subscriber, position, &self.partitions).await?;
             done(format_args!("moved subscriber {} of queue {} to {typed}", self.subscriber, self.queue));
             if let Some(warning) = skipped.warning {
                 warn(warning);

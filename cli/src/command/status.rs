@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::stream::{self, StreamExt};
-use hqueue::{Admin, ClusterReport, QueueReport};
+use hqueue::{Admin, ClusterStatus, QueueStatus};
 use hqueue_protocol::generated::TClusterStatus;
 use hqueue_protocol::rpc;
 
@@ -55,7 +55,7 @@ impl Status {
         self.keep_checking(if self.connection.is_json() {
             print_json(&hqueue_json::QueueStatus::from(status))
         } else {
-            print_queue_status(&QueueReport::read(status)?, &problems)
+            print_queue_status(&QueueStatus::read(status)?, &problems)
         })?;
         if self.check { problems.check() } else { Ok(()) }
     }
@@ -67,7 +67,7 @@ impl Status {
             print_json(&hqueue_json::ClusterStatus::from(status))
         } else {
             let subscribers = subscribers(admin, &status).await;
-            print_cluster_text(&ClusterReport::read(status), &subscribers, &problems)
+            print_cluster_text(&ClusterStatus::from(status), &subscribers, &problems)
         })?;
         if self.check { problems.check() } else { Ok(()) }
     }

@@ -35,6 +35,6 @@ impl TruncateQueue {
     }
 
     async fn count_schedules(&self) -> Result<i64, Failure> {
-        Ok(self.connection.open().await?.admin().queue_report(&self.queue).await?.schedules)
+        Ok(self.connection.open().await?.admin().queue_status(&self.queue).await?.schedules)
     }
 }

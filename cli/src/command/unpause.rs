@@ -49,9 +49,9 @@ impl Unpause {
 
 /// Names the topics that stay paused. The command has succeeded by now, so a status that cannot be read is not an error.
 pub(super) async fn note_paused_topics(admin: &Admin, queue: &str, subscriber: &str) {
-    if let Ok(report) = admin.subscription_report(queue, subscriber).await
-        && !report.paused_topics.is_empty()
+    if let Ok(status) = admin.subscription_status(queue, subscriber).await
+        && !status.paused_topics.is_empty()
     {
-        note(format_args!("these topics are still paused, until `unpause --topic`: {}", topic_list(&report.paused_topics)));
+        note(format_args!("these topics are still paused, until `unpause --topic`: {}", topic_list(&status.paused_topics)));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
-use hqueue::{ClusterReport, Error, MessageId, QueueDescription, QueueReport, SubscriptionReport};
+use hqueue::{ClusterStatus, Error, MessageId, QueueDescription, QueueStatus, SubscriptionStatus};
 use hqueue_json::rfc3339;
 use hqueue_protocol::generated::TSubscriptionStatus;
 
@@ -55,20 +55,19 @@ pub(crate) fn print_description(
 pub(crate) type Subscribers = BTreeMap<String, Result<Vec<TSubscriptionStatus>, Error>>;
 
 /// `status` without a queue.
-pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribers, problems: &Problems) -> Result<(), Failure> {
-    let status = &report.status;
+pub(crate) fn print_cluster_text(status: &ClusterStatus, subscribers: &Subscribers, problems: &Problems) -> Result<(), Failure> {
     let mut out = stdout();
     if let Some(trouble) = &status.trouble {
         say(format_args!("hqueue: {}", escaped(trouble.as_bytes())));
     }
-    if report.is_partial && !status.queues.is_empty() {
+    if status.is_partial && !status.queues.is_empty() {
         note("only the queues that you may monitor are shown and checked; the whole cluster needs the grant monitor:*");
     }
     let mut brokers = Table::new(&["BROKER", "ADDRESS", "STATE", ">PARTITIONS", "SESSION", "VERSION", ""]);
     for b in &status.brokers {
         let partitions = b.partitions.map_or_else(|| "all".to_owned(), |n| n.to_string());
         let session = or_dash(b.session.as_deref().unwrap_or_default());
-        let version = or_dash(&escaped(report.versions.get(&b.name).map_or("", String::as_str).as_bytes()));
+        let version = or_dash(&escaped(b.version.as_deref().unwrap_or_default().as_bytes()));
         let role = if b.balancer { "balancer" } else { "" };
         brokers.row(vec![b.name.clone(), or_dash(&b.address), b.state.clone(), partitions, session, version, role.to_owned()]);
     }
@@ -81,7 +80,7 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribe
             Some(Ok(all)) => {
                 let is_in_trouble = |status: &&TSubscriptionStatus| {
                     let name = String::from_utf8_lossy(status.name.as_deref().unwrap_or_default());
-                    let has_letters = report.dead_letters.get(&q.name).is_some_and(|counts| counts.contains_key(&*name));
+                    let has_letters = q.dead_letters.contains_key(&*name);
                     let notifies = status.options.as_ref().is_some_and(|options| options.contains_key("notify"));
                     let is_customer = notifies && status.tasks.is_none();
                     (has_letters && !is_customer) || !status.problems.iter().flatten().all(is_notice)
@@ -91,7 +90,7 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribe
             }
             Some(Err(_)) => ("?".to_owned(), "?".to_owned()),
         };
-        let mark = if report.partial_lags.contains(&q.name) { "~" } else { "" };
+        let mark = if q.lag_partial { "~" } else { "" };
         let lag = format!("{mark}{}", q.lag_messages);
         queues.row(vec![q.name.clone(), partitions, offline, subscriptions, in_trouble, lag, dead_lettered]);
     }
@@ -101,7 +100,7 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribe
 }
 
 /// `status QUEUE`.
-pub(crate) fn print_queue_status(queue: &QueueReport, problems: &Problems) -> Result<(), Failure> {
+pub(crate) fn print_queue_status(queue: &QueueStatus, problems: &Problems) -> Result<(), Failure> {
     let mut out = stdout();
     let delayed = match queue.delayed_messages {
         0 => String::new(),
@@ -116,7 +115,7 @@ pub(crate) fn print_queue_status(queue: &QueueReport, problems: &Problems) -> Re
     writeln!(out, "queue {}, {}{delayed}{schedules}\n", queue.name, queue.state)?;
     let mut table = Table::new(&[">PARTITION", "OWNER", "STATE", "FIRST ID", "LAST ID", ">MESSAGES", ">BYTES"]);
     let id = |id: Option<MessageId>| id.map_or_else(|| "-".to_owned(), |id| id.to_string());
-    for p in queue.partitions.iter().map(|report| &report.status) {
+    for p in &queue.partitions {
         let (first, last) = (id(p.first_id), id(p.last_id));
         let (messages, bytes) = (p.messages.to_string(), p.bytes.to_string());
         table.row(vec![p.partition.to_string(), p.owner.clone(), p.state.clone(), first, last, messages, bytes]);
@@ -127,11 +126,11 @@ pub(crate) fn print_queue_status(queue: &QueueReport, problems: &Problems) -> Re
 }
 
 /// `list_subscribers`.
-pub(crate) fn print_subscribers(subscribers: &[SubscriptionReport], problems: &Problems) -> Result<(), Failure> {
+pub(crate) fn print_subscribers(subscribers: &[SubscriptionStatus], problems: &Problems) -> Result<(), Failure> {
     Ok(write_subscriptions(&mut stdout(), subscribers, problems)?)
 }
 
-fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport], problems: &Problems) -> io::Result<()> {
+fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionStatus], problems: &Problems) -> io::Result<()> {
     let mut table = Table::new(&[
         "SUBSCRIBER",
         "STATE",
@@ -150,7 +149,7 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
         ">WAITING",
         ">READY FOR",
     ]);
-    for SubscriptionReport { status: s, connections, filter, total_expired, workload, .. } in subscriptions {
+    for s @ SubscriptionStatus { filter, workload, .. } in subscriptions {
         let topics: Vec<_> = s.topics.iter().map(|topic| escaped(topic)).collect();
         let topics = if topics.is_empty() && filter.topic_prefixes.is_empty() { "all".to_owned() } else { topics.join(",") };
         // A filter can make an inexact lag too high, and an offline partition too low.
@@ -165,43 +164,43 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
             s.attempts.to_string(),
             s.delivered.to_string(),
             s.failed.to_string(),
-            total_expired.to_string(),
+            s.total_expired.to_string(),
             s.dead_lettered.to_string(),
-            connections.map_or_else(|| "-".to_owned(), |count| count.to_string()),
-            workload.map_or_else(|| "-".to_owned(), |workload| workload.ready.to_string()),
-            workload.map_or_else(|| "-".to_owned(), |workload| workload.running.to_string()),
-            workload.map_or_else(|| "-".to_owned(), |workload| workload.waiting.to_string()),
-            workload.map_or_else(|| "-".to_owned(), |workload| format!("{:.1} s", workload.ready_seconds)),
+            s.connections.to_string(),
+            workload.ready.to_string(),
+            workload.running.to_string(),
+            workload.waiting.to_string(),
+            format!("{:.1} s", workload.ready_seconds),
         ]);
     }
     table.write(out)?;
     let quoted: BTreeSet<_> = problems.with_errors().collect();
-    for s in subscriptions.iter().map(|report| &report.status).filter(|s| !quoted.contains(s.name.as_str())) {
+    for s in subscriptions.iter().filter(|s| !quoted.contains(s.name.as_str())) {
         if let Some(error) = &s.last_error {
             let time = s.last_error_time.as_deref().unwrap_or("at an unknown time");
             writeln!(out, "last error of {}, {time}: {}", s.name, super::error_text(error))?;
         }
     }
-    for report in subscriptions.iter().filter(|report| !report.paused_topics.is_empty()) {
-        writeln!(out, "paused topics of {}: {}", report.status.name, super::topic_list(&report.paused_topics))?;
+    for status in subscriptions.iter().filter(|status| !status.paused_topics.is_empty()) {
+        writeln!(out, "paused topics of {}: {}", status.name, super::topic_list(&status.paused_topics))?;
     }
-    for report in subscriptions.iter().filter(|report| report.total_skipped > 0) {
-        writeln!(out, "skipped for {} by commands or task policies: {}", report.status.name, report.total_skipped)?;
+    for status in subscriptions.iter().filter(|status| status.total_skipped > 0) {
+        writeln!(out, "skipped for {} by commands or task policies: {}", status.name, status.total_skipped)?;
     }
     super::tasks::write(out, subscriptions)?;
     write_keys(out, subscriptions)?;
     problems.write(out)
 }
 
-fn write_keys(out: &mut impl Write, subscriptions: &[SubscriptionReport]) -> io::Result<()> {
-    if subscriptions.iter().all(|report| report.keys.is_empty()) {
+fn write_keys(out: &mut impl Write, subscriptions: &[SubscriptionStatus]) -> io::Result<()> {
+    if subscriptions.iter().all(|status| status.keys.is_empty()) {
         return Ok(());
     }
     let mut table = Table::new(&["SUBSCRIBER", "KEY", ">BACKLOG", "HELD BACK", ">NEXT IN"]);
-    for report in subscriptions {
-        for key in &report.keys {
+    for status in subscriptions {
+        for key in &status.keys {
             table.row(vec![
-                report.status.name.clone(),
+                status.name.clone(),
                 if key.key.is_empty() { "(no key)".into() } else { escaped(&key.key).into_owned() },
                 format!("{}{}", key.backlog, if key.backlog_exact { "" } else { "+" }),
                 or_dash(key.held.as_deref().unwrap_or_default()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use hqueue::{SubscriptionReport, TaskReport, TaskWorkload, WorkerReport};
+use hqueue::{SubscriptionStatus, TaskReport, TaskWorkload, WorkerReport};
 use hqueue_protocol::text::sanitized;
 
 use super::table::Table;
@@ -14,17 +14,17 @@ const MAX_TASKS: usize = 30;
 const MAX_NAMES: usize = 3;
 const MAX_ERROR_BYTES: usize = 100;
 
-pub(super) fn write(out: &mut impl Write, subscriptions: &[SubscriptionReport]) -> io::Result<()> {
-    for report in subscriptions.iter().filter(|report| !report.tasks.is_empty()) {
-        write_tasks(out, report)?;
-        if !report.workers.is_empty() {
-            write_workers(out, report)?;
+pub(super) fn write(out: &mut impl Write, subscriptions: &[SubscriptionStatus]) -> io::Result<()> {
+    for status in subscriptions.iter().filter(|status| !status.tasks.is_empty()) {
+        write_tasks(out, status)?;
+        if !status.workers.is_empty() {
+            write_workers(out, status)?;
         }
     }
     Ok(())
 }
 
-fn write_tasks(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<()> {
+fn write_tasks(out: &mut impl Write, status: &SubscriptionStatus) -> io::Result<()> {
     let mut table = Table::new(&[
         "TASK",
         ">READY",
@@ -40,7 +40,7 @@ fn write_tasks(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<
         ">RUN TIME",
         "LAST ERROR",
     ]);
-    let mut tasks: Vec<_> = report.tasks.iter().collect();
+    let mut tasks: Vec<_> = status.tasks.iter().collect();
     tasks.sort_by_key(|task| is_quiet(task));
     for task in tasks.into_iter().take(MAX_TASKS) {
         let figure = |show: fn(TaskWorkload) -> String| task.workload.map_or_else(|| "-".to_owned(), show);
@@ -60,10 +60,10 @@ fn write_tasks(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<
             sanitized(task.last_error.as_deref().unwrap_or("-"), MAX_ERROR_BYTES),
         ]);
     }
-    writeln!(out, "\ntasks of subscriber {}", report.status.name)?;
+    writeln!(out, "\ntasks of subscriber {}", status.name)?;
     table.write(out)?;
-    if report.tasks.len() > MAX_TASKS {
-        writeln!(out, "and {} more, which --format json lists", report.tasks.len() - MAX_TASKS)?;
+    if status.tasks.len() > MAX_TASKS {
+        writeln!(out, "and {} more, which --format json lists", status.tasks.len() - MAX_TASKS)?;
     }
     Ok(())
 }
@@ -74,9 +74,9 @@ fn is_quiet(task: &TaskReport) -> bool {
     [unfinished, task.recent_failed, task.dead_letters, task.skipped] == [0; 4]
 }
 
-fn write_workers(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<()> {
+fn write_workers(out: &mut impl Write, status: &SubscriptionStatus) -> io::Result<()> {
     let mut table = Table::new(&["WORKER", ">SLOTS", ">RUNNING", ">FULL FOR", "TASKS"]);
-    for process in by_process(&report.workers) {
+    for process in by_process(&status.workers) {
         for (index, worker) in process.into_iter().enumerate() {
             let name = if index == 0 { worker.name.clone() } else { format!("  {}", worker.name) };
             let full_for = worker.full_for.map_or_else(|| "-".to_owned(), |time| format!("{:.1} s", time.as_secs_f64()));

@@ -41,7 +41,7 @@ impl QueueChanges {
     }
 }
 
-/// New settings for [`Admin::update_subscriber`](super::Admin::update_subscriber). `None` keeps the current list.
+/// New settings for [`Admin::change_subscriber`](super::Admin::change_subscriber). `None` keeps the current list.
 #[derive(Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SubscriberChanges {

@@ -10,17 +10,6 @@ use hqueue_protocol::rpc::{
 use super::Admin;
 use crate::error::Error;
 
-/// The result of one step of a redrive.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Redriven {
-    /// How many dead letters the subscriber accepted. They are removed.
-    pub accepted: u32,
-    /// Whether dead letters remain to be redriven. If so, call again.
-    pub more: bool,
-    /// Why the redrive stopped early. Dead letters that were not accepted are kept.
-    pub error: Option<String>,
-}
-
 /// The totals of a redrive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

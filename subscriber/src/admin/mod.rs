@@ -7,7 +7,6 @@ mod description;
 mod explanation;
 mod job_status;
 mod jobs;
-mod report;
 mod spec;
 mod status;
 mod task_report;
@@ -19,27 +18,26 @@ use std::time::Duration;
 
 use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::filter::Filter;
-use hqueue_protocol::generated::{TFilter, TMessageID, TQueueSpec, TSubscriberSpec, TSubscriptionStatus};
+use hqueue_protocol::generated::{TFilter, TMessageID, TSubscriberSpec, TSubscriptionStatus};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
 
 pub use self::changes::{QueueChanges, SubscriberChanges};
 use self::dead_letters::letter_ids;
-pub use self::dead_letters::{RedriveReport, Redriven, SkippedKey};
+pub use self::dead_letters::{RedriveReport, SkippedKey};
 pub use self::delayed::DelayedPut;
 pub use self::description::QueueDescription;
 pub use self::explanation::{CallDetails, DelayedExplanation, Explanation, MessageStanding};
 pub use self::job_status::{JobState, JobStatus};
 pub use self::jobs::{InterruptTarget, Interrupted};
-pub use self::report::{BlockedPartition, ClusterReport, KeyReport, PartitionReport, QueueReport, SubscriptionReport};
-pub use self::spec::{CreateOptions, QueueSpec, SubscriberSpec, WhenFull};
-pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};
+pub use self::spec::{QueueSpec, SubscriberSpec, WhenFull};
+pub use self::status::{
+    BlockedPartition, BrokerStatus, ClusterStatus, KeyReport, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus,
+};
 pub use self::task_report::{TaskReport, TaskWorkload, WorkerReport};
 pub use self::waiting::{EndedWaits, SkippedMessages};
 pub use self::workload::Workload;
 use crate::error::{Error, ErrorCode};
-use crate::subscriber::position_text;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Extra time for creating a queue. It is generous, because the broker itself reports a creation that has stalled.
@@ -69,50 +67,20 @@ impl Admin {
 
     /// Creates a queue and waits until every partition has an owner. Returns notices about settings that have no effect.
     pub async fn create_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
-        self.create_queue_with(spec, &CreateOptions::default()).await
+        let timeout = CALL_TIMEOUT + CREATE_TIMEOUT_PER_PARTITION * spec.partitions.unsigned_abs();
+        self.call_within::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec: spec.to_wire() }, timeout).await
     }
 
     /// Creates a queue if it is missing, and returns whether it did. An existing queue keeps its settings, and requires no `admin` grant.
     pub async fn ensure_queue(&self, spec: &QueueSpec) -> Result<bool, Error> {
-        self.ensure_queue_with(spec, &CreateOptions::default()).await
-    }
-
-    pub(crate) async fn ensure_queue_with(&self, spec: &QueueSpec, options: &CreateOptions) -> Result<bool, Error> {
         match self.describe_queue(&spec.name).await {
             Err(error) if error.code() == Some(ErrorCode::NotFound) => {}
             described => return described.map(|_| false),
         }
-        match self.create_queue_with(spec, options).await {
+        match self.create_queue(spec).await {
             Err(error) if error.code() == Some(ErrorCode::Exists) => Ok(false),
             created => created.map(|_| true),
         }
-    }
-
-    /// Creates a queue over the stored messages of an earlier queue of this name whose metadata was lost. Every broker that has some
-    /// of them must be running. The notices say what was adopted.
-    pub async fn adopt_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
-        self.create_queue_with(spec, &CreateOptions { adopt: true, ..CreateOptions::default() }).await
-    }
-
-    /// Like [`create_queue`](Self::create_queue), with further settings.
-    pub async fn create_queue_with(&self, spec: &QueueSpec, options: &CreateOptions) -> Result<Vec<String>, Error> {
-        let timeout = CALL_TIMEOUT + CREATE_TIMEOUT_PER_PARTITION * spec.partitions.unsigned_abs();
-        let spec = TQueueSpec {
-            name: Some(spec.name.clone().into_bytes()),
-            partitions: Some(spec.partitions),
-            ttl_seconds: Some(spec.ttl_seconds),
-            configuration: Some(spec.configuration.clone()),
-            max_bytes: spec.max_bytes,
-            // Where there is no limit, only what is not the default is told, so that it is refused.
-            when_full: (spec.max_bytes.is_some() || spec.when_full != WhenFull::default())
-                .then(|| spec.when_full.name().to_owned()),
-            keep_unread: spec.keep_unread.then_some(true),
-            compression: options.compression.map(|compression| compression.name().to_owned()),
-            adopt: options.adopt.then_some(true),
-            purpose: options.for_jobs.then(|| "jobs".to_owned()),
-            dedup_window_ms: options.dedup_window.map(|window| i64::try_from(window.as_millis()).unwrap_or(i64::MAX).max(1)),
-        };
-        self.call_within::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }, timeout).await
     }
 
     /// Lists the queues.
@@ -223,29 +191,24 @@ impl Admin {
 
     /// The subscribers of a queue.
     pub async fn list_subscribers(&self, queue: &str) -> Result<Vec<SubscriptionStatus>, Error> {
-        Ok(self.subscription_reports(queue).await?.into_iter().map(|report| report.status).collect())
-    }
-
-    /// Like [`list_subscribers`](Self::list_subscribers), with warnings, blocked keys and connection counts.
-    pub async fn subscription_reports(&self, queue: &str) -> Result<Vec<SubscriptionReport>, Error> {
         let args = rpc::ListSubscribersArgs { queue_name: queue.into() };
         let subscribers = self.client.call::<rpc::ListSubscribers>(&args).await?;
-        subscribers.into_iter().map(SubscriptionReport::read).collect()
+        subscribers.into_iter().map(SubscriptionStatus::read).collect()
     }
 
-    /// The report of one subscriber. Its cost does not depend on how many others the queue has.
-    pub async fn subscription_report(&self, queue: &str, subscriber: &str) -> Result<SubscriptionReport, Error> {
-        SubscriptionReport::read(self.existing_subscriber(queue, subscriber).await?)
+    /// The status of one subscriber. Its cost does not depend on how many others the queue has.
+    pub async fn subscription_status(&self, queue: &str, subscriber: &str) -> Result<SubscriptionStatus, Error> {
+        SubscriptionStatus::read(self.existing_subscriber(queue, subscriber).await?)
     }
 
     pub(crate) async fn existing_subscriber(&self, queue: &str, subscriber: &str) -> Result<TSubscriptionStatus, Error> {
         self.subscriber_status(queue, subscriber).await?.ok_or_else(|| Error::Refused {
-            code: crate::error::ErrorCode::NotFound,
+            code: ErrorCode::NotFound,
             message: format!("queue {queue} has no subscriber {subscriber:?}"),
         })
     }
 
-    /// Not part of the stable API.
+    /// The Thrift struct behind [`subscription_status`](Self::subscription_status), or `None` if there is no such subscriber.
     #[doc(hidden)]
     pub async fn subscriber_status(&self, queue: &str, subscriber: &str) -> Result<Option<TSubscriptionStatus>, Error> {
         let args = rpc::SubscriberStatusArgs { queue_name: queue.into(), subscriber: subscriber.into() };
@@ -255,22 +218,12 @@ impl Admin {
 
     /// A queue's partitions and subscriptions at this moment.
     pub async fn queue_status(&self, queue: &str) -> Result<QueueStatus, Error> {
-        Ok(self.queue_report(queue).await?.into())
-    }
-
-    /// Like [`queue_status`](Self::queue_status), with warnings and the reasons why partitions are offline.
-    pub async fn queue_report(&self, queue: &str) -> Result<QueueReport, Error> {
-        QueueReport::read(self.client.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: queue.into() }).await?)
+        QueueStatus::read(self.client.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: queue.into() }).await?)
     }
 
     /// All brokers and queues.
     pub async fn cluster_status(&self) -> Result<ClusterStatus, Error> {
-        Ok(self.cluster_report().await?.status)
-    }
-
-    /// Like [`cluster_status`](Self::cluster_status), with warnings.
-    pub async fn cluster_report(&self) -> Result<ClusterReport, Error> {
-        Ok(ClusterReport::read(self.client.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?))
+        Ok(self.client.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?.into())
     }
 
     /// `host:port` of the owner of each partition, in the order of the partitions.
@@ -320,47 +273,10 @@ impl Admin {
         Ok(self.client.call::<rpc::IsBalancerOn>(&rpc::IsBalancerOnArgs {}).await?)
     }
 
-    /// Changes the options of a running subscriber. Names and values are as on the command line, without the dashes. Omitted
-    /// options keep their values, and all are validated before anything is changed.
-    pub async fn set_subscriber(&self, queue: &str, subscriber: &str, options: &BTreeMap<String, String>) -> Result<(), Error> {
-        let args = rpc::SetSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into(), options: options.clone() };
-        Ok(self.client.call::<rpc::SetSubscriber>(&args).await?)
-    }
-
-    /// Changes a subscriber's addresses, topics, secrets and options together. Its checkpoints are kept.
-    pub async fn update_subscriber(&self, queue: &str, subscriber: &str, changes: &SubscriberChanges) -> Result<(), Error> {
-        let args =
-            rpc::UpdateSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into(), changes: changes.to_wire() };
-        Ok(self.client.call::<rpc::UpdateSubscriber>(&args).await?)
-    }
-
     /// Suspends delivery until the subscriber is [unpaused](Self::unpause_subscriber). Calls in flight finish.
     pub async fn pause_subscriber(&self, queue: &str, subscriber: &str) -> Result<(), Error> {
         let args = rpc::PauseSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into() };
         Ok(self.client.call::<rpc::PauseSubscriber>(&args).await?)
-    }
-
-    /// Ends a pause and every wait, and retries failed messages with their attempt counts reset.
-    pub async fn resume_subscriber(&self, queue: &str, subscriber: &str) -> Result<(), Error> {
-        let args = rpc::ResumeSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into() };
-        Ok(self.client.call::<rpc::ResumeSubscriber>(&args).await?)
-    }
-
-    /// Moves a subscriber, forward or back: its next message is the first at or after the position. Empty `partitions` means all.
-    pub async fn seek_subscriber(
-        &self,
-        queue: &str,
-        subscriber: &str,
-        position: Position,
-        partitions: &[i16],
-    ) -> Result<(), Error> {
-        let args = rpc::SeekSubscriberArgs {
-            queue_name: queue.into(),
-            subscriber: subscriber.into(),
-            position: position_text(position),
-            partitions: partitions.to_vec(),
-        };
-        Ok(self.client.call::<rpc::SeekSubscriber>(&args).await?)
     }
 
     /// Reports what happened to a message, for one subscriber or for all.
@@ -375,19 +291,6 @@ impl Admin {
         let subscriber = subscriber.unwrap_or_default().into();
         let args = rpc::ExplainMessageArgs { queue_name: queue.into(), partition, id, subscriber };
         Explanation::read(self.client.call::<rpc::ExplainMessage>(&args).await?)
-    }
-
-    /// Pushes dead letters to their subscriber again and removes those that it accepts. Empty `ids` means all. Returns within a few seconds;
-    /// call it again while [`Redriven::more`] is true. Each call starts with the oldest dead letter, so prefer [`redrive`](Self::redrive),
-    /// which gets past any number that still fail.
-    pub async fn redrive_dead_letters(&self, queue: &str, subscriber: &str, ids: &[(i16, MessageId)]) -> Result<Redriven, Error> {
-        let args = rpc::RedriveDeadLettersArgs { queue_name: queue.into(), subscriber: subscriber.into(), ids: letter_ids(ids) };
-        let done = self.client.call::<rpc::RedriveDeadLetters>(&args).await?;
-        Ok(Redriven {
-            accepted: u32::try_from(done.accepted.unwrap_or_default()).unwrap_or_default(),
-            more: done.more.unwrap_or_default(),
-            error: done.error,
-        })
     }
 
     /// Removes dead letters; returns how many. If `ids` is empty, removes all of the subscriber's dead letters.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hqueue_metadata::Compression;
-use hqueue_protocol::generated::TSubscriberSpec;
+use hqueue_protocol::generated::{TQueueSpec, TSubscriberSpec};
 use hqueue_protocol::position::Position;
 
 use crate::subscriber::position_text;
@@ -26,6 +26,35 @@ pub struct QueueSpec {
     pub when_full: WhenFull,
     /// With `DropOldest`: keep unconsumed messages until they expire, and reject puts instead.
     pub keep_unread: bool,
+    /// How long idempotency keys are remembered: 1 s to 24 h, by default 2 minutes.
+    pub dedup_window: Option<Duration>,
+    /// How messages are stored. By default they are not compressed.
+    pub compression: Option<Compression>,
+    /// Restore the stored messages of an earlier queue of this name whose metadata was lost. Every broker that has some of them
+    /// must be running. The notices of [`Admin::create_queue`](super::Admin::create_queue) say what was adopted.
+    pub adopt: bool,
+    /// Marks a queue of [tasks](crate::tasks), which `hqueue status` reports as a problem while it has jobs and no subscriber.
+    pub for_jobs: bool,
+}
+
+impl QueueSpec {
+    pub(super) fn to_wire(&self) -> TQueueSpec {
+        TQueueSpec {
+            name: Some(self.name.clone().into_bytes()),
+            partitions: Some(self.partitions),
+            ttl_seconds: Some(self.ttl_seconds),
+            configuration: Some(self.configuration.clone()),
+            max_bytes: self.max_bytes,
+            // The broker refuses a policy without a limit, so the default policy is left out in that case.
+            when_full: (self.max_bytes.is_some() || self.when_full != WhenFull::default())
+                .then(|| self.when_full.name().to_owned()),
+            keep_unread: self.keep_unread.then_some(true),
+            compression: self.compression.map(|compression| compression.name().to_owned()),
+            adopt: self.adopt.then_some(true),
+            purpose: self.for_jobs.then(|| "jobs".to_owned()),
+            dedup_window_ms: self.dedup_window.map(|window| i64::try_from(window.as_millis()).unwrap_or(i64::MAX).max(1)),
+        }
+    }
 }
 
 /// What happens to a put when a queue is at its size limit.
@@ -79,17 +108,4 @@ impl SubscriberSpec {
             filter: None,
         }
     }
-}
-
-/// Settings for [`Admin::create_queue_with`](super::Admin::create_queue_with).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct CreateOptions {
-    /// See [`Admin::adopt_queue`](super::Admin::adopt_queue).
-    pub adopt: bool,
-    /// How long idempotency keys are remembered: 1 s to 24 h, by default 2 minutes.
-    pub dedup_window: Option<Duration>,
-    /// How messages are stored. By default they are not compressed.
-    pub compression: Option<Compression>,
-    pub(crate) for_jobs: bool,
 }

@@ -19,7 +19,7 @@ pub struct SkippedMessages {
     pub warning: Option<String>,
 }
 
-/// The result of [`Admin::end_waits`] and [`Admin::resume_key`].
+/// The result of [`Admin::resume_subscriber`] and [`Admin::resume_key`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EndedWaits {
@@ -61,8 +61,8 @@ impl Admin {
         self.call::<rpc::UnpauseTopics>(&args).await
     }
 
-    /// Like [`resume_subscriber`](Self::resume_subscriber), and counts the waits that it ends.
-    pub async fn end_waits(&self, queue: &str, subscriber: &str) -> Result<EndedWaits, Error> {
+    /// Ends a pause and every wait, and retries failed messages with their attempt counts reset. Counts the waits that it ends.
+    pub async fn resume_subscriber(&self, queue: &str, subscriber: &str) -> Result<EndedWaits, Error> {
         let args = rpc::EndWaitsArgs { queue_name: queue.into(), subscriber: subscriber.into() };
         Ok(EndedWaits::read(&self.call::<rpc::EndWaits>(&args).await?))
     }
@@ -73,8 +73,9 @@ impl Admin {
         Ok(EndedWaits::read(&self.call::<rpc::ResumeKey>(&args).await?))
     }
 
-    /// Like [`seek_subscriber`](Self::seek_subscriber), and counts the unfinished messages that it skips.
-    pub async fn move_subscriber(
+    /// Moves a subscriber, forward or back: its next message is the first at or after the position. Empty `partitions` means all.
+    /// Counts the unfinished messages that it skips.
+    pub async fn seek_subscriber(
         &self,
         queue: &str,
         subscriber: &str,
@@ -97,7 +98,8 @@ impl Admin {
         self.call::<rpc::MoveSubscriber>(&args).await.map(drop)
     }
 
-    /// Like [`update_subscriber`](Self::update_subscriber), and counts the unfinished messages that the new filter skips.
+    /// Changes a running subscriber's addresses, topics, secrets and options together, and counts the unfinished messages that the
+    /// new filter skips. Its checkpoints are kept. Everything is validated before anything is changed.
     pub async fn change_subscriber(
         &self,
         queue: &str,

@@ -145,9 +145,9 @@ impl PullConsumer {
             return;
         }
         let queue = self.queue.name();
-        let report = self.hqueue.admin().subscription_report(queue, subscriber).await;
+        let status = self.hqueue.admin().subscription_status(queue, subscriber).await;
         let is_wider = |topics: &[Bytes]| topics.is_empty() || topics.iter().any(|topic| !self.topics.contains(topic));
-        if report.is_ok_and(|report| is_wider(&report.status.topics)) {
+        if status.is_ok_and(|status| is_wider(&status.topics)) {
             tracing::warn!(
                 queue,
                 subscriber,

@@ -73,7 +73,7 @@ impl Tasks {
             return Err(Error::Invalid(format!("the deduplication window is {window:?}; expected 2 minutes to 24 hours")));
         }
         self.connection = self.connection.without_feeders();
-        self.connection.dedup_window = Some(window);
+        self.connection.spec.dedup_window = Some(window);
         Ok(self)
     }
 

@@ -10,7 +10,7 @@ use super::retry::{Attempt, Retry};
 use super::send::Feeders;
 use super::{SUBSCRIBER, environment};
 use crate::put::Waiter;
-use crate::{Admin, CreateOptions, DelayedPut, Error, ErrorCode, HQueue, JobStatus, Published, Queue, QueueSpec};
+use crate::{Admin, DelayedPut, Error, ErrorCode, HQueue, JobStatus, Published, Queue, QueueSpec};
 
 const DEFAULT_PARTITIONS: i32 = 4;
 /// Jobs survive an outage of the workers over a long weekend.
@@ -21,7 +21,6 @@ const DEFAULT_RETRY: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
     pub(super) spec: QueueSpec,
-    pub(super) dedup_window: Option<Duration>,
     pub(super) retry_for: Duration,
     client: Arc<OnceCell<HQueue>>,
     queue: Arc<OnceCell<Queue>>,
@@ -30,10 +29,15 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(name: String, client: Option<HQueue>) -> Self {
-        let spec = QueueSpec { name, partitions: DEFAULT_PARTITIONS, ttl_seconds: DEFAULT_TTL_SECONDS, ..QueueSpec::default() };
+        let spec = QueueSpec {
+            name,
+            partitions: DEFAULT_PARTITIONS,
+            ttl_seconds: DEFAULT_TTL_SECONDS,
+            for_jobs: true,
+            ..QueueSpec::default()
+        };
         Self {
             spec,
-            dedup_window: None,
             retry_for: DEFAULT_RETRY,
             client: Arc::new(OnceCell::new_with(client)),
             queue: Arc::default(),
@@ -61,8 +65,7 @@ impl Connection {
     }
 
     pub(super) async fn ensure_queue(&self) -> Result<(), Error> {
-        let options = CreateOptions { for_jobs: true, dedup_window: self.dedup_window, ..CreateOptions::default() };
-        match Box::pin(self.client().await?.admin().ensure_queue_with(&self.spec, &options)).await {
+        match Box::pin(self.client().await?.admin().ensure_queue(&self.spec)).await {
             Err(Error::Refused { code: code @ ErrorCode::Forbidden, message }) => {
                 Err(Error::Refused { code, message: format!("cannot find or create queue {}: {message}", self.spec.name) })
             }

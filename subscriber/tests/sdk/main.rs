@@ -1,6 +1,7 @@
 //! The SDK against in-process brokers and a real ZooKeeper.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "tests fail by panicking")]
 
+mod admin;
 mod explain;
 mod filters;
 mod flushes;

@@ -71,9 +71,9 @@ async fn wait_until_released(rig: &mut Rig, schedules: u64) -> Outcome<u64> {
     loop {
         sleep(POLL).await;
         peak_bytes = peak_bytes.max(rig.running.usage()?.resident_bytes);
-        let report = admin.queue_report(&queue_name(0)).await.map_err(failed)?;
-        let released: u64 = report.partitions.iter().map(|partition| partition.status.messages.unsigned_abs()).sum();
-        let pending = report.schedules.unsigned_abs();
+        let status = admin.queue_status(&queue_name(0)).await.map_err(failed)?;
+        let released: u64 = status.partitions.iter().map(|partition| partition.messages.unsigned_abs()).sum();
+        let pending = status.schedules.unsigned_abs();
         if (released, pending) == (schedules, schedules) {
             return Ok(peak_bytes);
         }

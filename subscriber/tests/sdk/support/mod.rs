@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use hqueue::{HQueue, Message, Queue, QueueSpec};
+use hqueue::{HQueue, Message, Queue, QueueSpec, SubscriberChanges};
 use hqueue_broker::{Coordination, Options};
 use tempfile::TempDir;
 
@@ -62,13 +62,18 @@ impl Broker {
         let admin = self.connect().await.admin();
         admin.pause_subscriber(queue, name).await.unwrap();
         eventually("no call in flight", || async { admin.list_subscribers(queue).await.unwrap()[0].in_flight == 0 }).await;
-        admin.set_subscriber(queue, name, &[("call-timeout".to_owned(), "10m".to_owned())].into()).await.unwrap();
+        self.set_option(queue, name, "call-timeout", "10m").await;
     }
 
     /// Call it once the slow job has started. On a busy machine, the limit could otherwise pass before that.
     pub async fn limit_run_time(&self, queue: &str, name: &str, limit: &str) {
-        let options = [("max-run-time".to_owned(), limit.to_owned())].into();
-        self.connect().await.admin().set_subscriber(queue, name, &options).await.unwrap();
+        self.set_option(queue, name, "max-run-time", limit).await;
+    }
+
+    async fn set_option(&self, queue: &str, name: &str, option: &str, value: &str) {
+        let mut changes = SubscriberChanges::default();
+        changes.options.insert(option.to_owned(), value.to_owned());
+        self.connect().await.admin().change_subscriber(queue, name, &changes).await.unwrap();
     }
 
     pub async fn stop(&mut self) {
