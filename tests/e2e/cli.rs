@@ -54,7 +54,8 @@ fn put_and_scan_in_text_and_json() {
     let expected = format!("1\t{}\tt\tone\n1\t{}\tt\ttwo\n1\t{third}\tt\tthree\n", ids[0], ids[1]);
     assert_eq!(scan.text(), expected);
     let scan = broker.run(&["scan", "q", "--format", "json"]).json_lines();
-    assert_eq!(scan[2], json!({"partition": 1, "id": third, "topic": "t", "value": "three"}));
+    let job = format!("1-{third}").replace(':', "-");
+    assert_eq!(scan[2], json!({"partition": 1, "id": third, "topic": "t", "value": "three", "job_id": job}));
     assert_eq!(broker.run(&["scan", "q", "--limit", "2"]).text().lines().count(), 2);
     assert_eq!(broker.run(&["scan", "q", "--partition", "0"]).text(), "");
 }

@@ -24,7 +24,9 @@ fn a_scan_is_imported_unchanged_except_for_its_ids() {
     let imported = broker.run_with(&["import", "copy", "-", "--format", "json"], scan("q").text().as_bytes());
     assert_eq!(imported.json(), json!({"stored": 3003}));
     let [mut original, mut copy] = ["q", "copy"].map(|queue| scan(queue).json_lines());
-    original.iter_mut().chain(&mut copy).for_each(|message| message["id"] = Value::Null);
+    for message in original.iter_mut().chain(&mut copy) {
+        assert!(message["id"].take().is_string() && message["job_id"].take().is_string());
+    }
     assert!(original == copy);
 }
 

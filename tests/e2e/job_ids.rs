@@ -201,15 +201,15 @@ fn every_output_that_shows_a_job_can_show_its_id() {
         wait("the attempt is listed", PATIENCE, || !attempts(&broker, &[]).is_empty());
         assert_eq!(run("attempts q s --format=json").json()["job_id"], job);
         assert_eq!(run("jobs q s --format=json").json()["waiting"][0]["job_id"], job);
-        for command in ["attempts q s --job-ids", "jobs q s --job-ids"] {
+        for command in ["attempts q s", "jobs q s", "attempts q s --job-ids", "jobs q s --job-ids"] {
             let table = run(command).text().to_owned();
             let column: Vec<_> = table.lines().map(|line| line.split_whitespace().nth(1).unwrap()).collect();
             assert_eq!(column, ["JOB_ID", &job]);
         }
 
         assert_eq!(run("scan q --job-ids").text(), format!("{job}\tt\tv\n"));
-        assert_eq!(run("scan q --format=json").json().get("job_id"), None);
-        let message = run("scan q --format=json --job-ids").json();
+        let message = run("scan q --format=json").json();
+        assert_eq!(run("scan q --format=json --job-ids").json(), message);
         assert_eq!(message["job_id"], job);
         broker.create("copy", 2);
         http.post("queues/copy/messages", json!({"partition": 1, "messages": [message]}));
@@ -218,7 +218,7 @@ fn every_output_that_shows_a_job_can_show_its_id() {
         reach(&broker, &job, "dead");
         let is_logged = |line: &str| line.contains("dead-lettered: ") && line.contains(&job);
         wait("the dead letter is logged with its job id", PATIENCE, || broker.log().lines().any(is_logged));
-        assert_eq!(run("dlq list q s --job-ids --format=json").json()["job_id"], job);
+        assert_eq!(run("dlq list q s --format=json").json()["job_id"], job);
         let listed = run("dlq list q s --job-ids").text().to_owned();
         assert!(listed.starts_with(&format!("{job}\t1\t")), "{listed}");
         broker.run_with(&["dlq", "drop", "q", "s", "-", "--yes"], listed.as_bytes()).text();
@@ -250,5 +250,7 @@ fn the_status_names_a_blocked_job() {
     let report = || broker.run(&["status", "q", "--format=json"]).json();
     wait("the job blocks its partition", PATIENCE, || report()["subscriptions"][0]["blocked_partitions"][0]["job_id"] == job);
     assert!(report()["problems"].as_array().unwrap().iter().any(|problem| problem["job_id"] == job));
-    assert!(broker.run(&["status", "q", "--job-ids"]).text().contains(&format!("(job {job})")));
+    for command in [&["status"][..], &["status", "q"], &["status", "q", "--job-ids"], &["list_subscribers", "q"]] {
+        assert!(broker.run(command).text().contains(&format!("(job {job})")), "{command:?}");
+    }
 }

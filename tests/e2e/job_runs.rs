@@ -159,12 +159,10 @@ fn the_successes_of_a_task_are_exactly_the_calls_that_carried_it() {
             let id = text(&attempt["job_id"]).split_once('-').unwrap().1.replace('-', ":");
             assert!(calls.iter().flatten().any(|message| *message == (id.clone(), "rare".to_owned())), "{attempt}");
         }
-        for (flags, last_title) in
-            [(&[][..], "ERROR"), (&["--job-ids"], "TOPIC"), (&["--task", "rare", "--outcome", "delivered"], "ERROR")]
-        {
-            let table = String::from_utf8(broker.run(&[&["attempts", "q", "s"], flags].concat()).out).unwrap();
-            assert!(table.lines().next().unwrap().ends_with(last_title), "{table}");
-        }
+        let table = broker.run(&["attempts", "q", "s", "--task", "rare", "--outcome", "delivered"]).text().to_owned();
+        let rows: Vec<Vec<&str>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
+        assert_eq!(rows[0][8..], ["TOPIC", "ERROR"], "{table}");
+        assert!(rows[1..].iter().all(|row| row.last() == Some(&"rare")), "{table}");
         let mut inner = calls.iter().filter_map(|call| call.get(1..call.len() - 1)).flatten();
         let (id, _) = inner.find(|(_, topic)| topic == "rare").expect("a call has the task in its middle");
         assert_eq!(attempts(&broker, &["--id", id])[0]["topic"], "rare");

@@ -125,7 +125,9 @@ fn failures_have_their_topic_and_trace() {
     broker.restart();
     let [sms] = &attempts(&broker, &["--topic", "sms"])[..] else { panic!("one attempt has the topic") };
     assert_eq!((text(&sms["topic"]), text(&sms["trace"])), ("sms", TRACE));
-    assert!(broker.run(&["attempts", "q", "s", "--trace"]).text().contains("\n      in send\n"));
+    let traces = broker.run(&["attempts", "q", "s", "--trace"]).text().to_owned();
+    assert!(traces.contains(&format!("\nsms {}, attempt 1:\n", text(&sms["job_id"]))), "{traces}");
+    assert!(traces.contains("\n      in send\n"), "{traces}");
     let http = Http::new(&broker);
     let explained = http.get(&format!("queues/q/partitions/0/messages/{}/explain", text(&sms["id"])));
     assert_eq!(explained["subscriptions"][0]["calls"][0]["trace"], TRACE);

@@ -114,9 +114,17 @@ pub fn values(page: &Value) -> Vec<&str> {
     page["messages"].as_array().unwrap().iter().map(|message| text(&message["value"])).collect()
 }
 
-/// What `scan` prints, in the order of the API: by id, then by partition.
+/// Messages that the command line has printed, in the form of the API, which lists their job ids separately.
+pub fn without_job_ids(mut messages: Vec<Value>) -> Vec<Value> {
+    for message in &mut messages {
+        message.as_object_mut().unwrap().remove("job_id").expect("every message has a job id");
+    }
+    messages
+}
+
+/// What `scan` prints, in the form and order of the API: by id, then by partition.
 pub fn scan_by_id(broker: &Broker, queue: &str) -> Vec<Value> {
-    let mut messages = broker.run(&["scan", queue, "--format", "json"]).json_lines();
+    let mut messages = without_job_ids(broker.run(&["scan", queue, "--format", "json"]).json_lines());
     messages.sort_by_key(|message| text(&message["id"]).parse::<hqueue::MessageId>().unwrap());
     messages
 }

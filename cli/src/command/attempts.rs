@@ -11,13 +11,14 @@ use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, sanitized};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{IdFlag, Table, print_json, write_stack_trace};
+use crate::output::cells::bytes;
+use crate::output::{ImpliedIdFlag, Table, print_json, write_stack_trace};
 use crate::stderr::{say, warn};
 use crate::values;
 
 /// List a subscriber's attempts, newest first.
 ///
-/// Each line is one call, with its first message, outcome, HTTP status, duration, endpoint and error. --job-ids adds its topic. The
+/// Each line is one call, with its outcome, HTTP status, duration, endpoint and error, and the job id and topic of its first message. The
 /// subscriber's --history option decides how long they are kept.
 #[derive(Args, Debug)]
 pub(crate) struct Attempts {
@@ -54,15 +55,13 @@ pub(crate) struct Attempts {
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true)]
     cursor: Option<String>,
     #[command(flatten)]
-    id_flag: IdFlag,
+    _id_flag: ImpliedIdFlag,
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Attempts {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        // Scripts take the rest of a line as its error, so the released forms of this command get no further column.
-        let has_topics = self.id_flag.job_ids;
         let query = TAttemptQuery::new(
             self.outcomes,
             self.partition,
@@ -80,10 +79,10 @@ impl Attempts {
         } else if attempts.is_empty() {
             say(if found.next_cursor.is_some() { "no attempt was found so far" } else { "no recent attempt was found" });
         } else {
-            let details = [">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "ERROR"];
-            let topic: &[&str] = if has_topics { &["TOPIC"] } else { &[] };
-            let mut table = Table::new(&[&["TIME"], self.id_flag.titles(), &details, topic].concat());
-            attempts.iter().for_each(|attempt| table.row(row(attempt.clone(), self.id_flag)));
+            let titles =
+                ["TIME", "JOB_ID", ">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "TOPIC", "ERROR"];
+            let mut table = Table::new(&titles);
+            attempts.iter().for_each(|attempt| table.row(row(attempt.clone())));
             table.write(&mut io::stdout().lock())?;
             if self.trace {
                 attempts.iter().try_for_each(|attempt| write_trace(&mut io::stdout().lock(), attempt))?;
@@ -100,31 +99,24 @@ impl Attempts {
 
 fn write_trace(out: &mut impl Write, attempt: &TAttempt) -> io::Result<()> {
     let Some(trace) = &attempt.trace else { return Ok(()) };
-    let id = attempt.first.clone().unwrap_or_default();
-    let id = format!("{}:{}", id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default());
+    let job = attempt.job_i_d.as_deref().unwrap_or_default();
     let topic = escaped(attempt.topic.as_deref().unwrap_or_default());
-    writeln!(
-        out,
-        "\n{topic} {id} of partition {}, attempt {}:",
-        attempt.partition.unwrap_or_default(),
-        attempt.attempt.unwrap_or_default()
-    )?;
+    writeln!(out, "\n{topic} {}, attempt {}:", escaped(job.as_bytes()), attempt.attempt.unwrap_or_default())?;
     write_stack_trace(out, trace)
 }
 
-fn row(attempt: TAttempt, id_flag: IdFlag) -> Vec<String> {
+fn row(attempt: TAttempt) -> Vec<String> {
     let text = |text: Option<String>| sanitized(&text.unwrap_or_default(), MAX_ERROR_BYTES);
-    let mut cells = vec![hqueue_json::rfc3339(attempt.time_ms.unwrap_or_default())];
-    cells.extend(id_flag.cells(attempt.partition, attempt.first, attempt.job_i_d));
-    cells.extend([
+    vec![
+        hqueue_json::rfc3339(attempt.time_ms.unwrap_or_default()),
+        text(attempt.job_i_d),
         attempt.messages.unwrap_or_default().to_string(),
         if attempt.redelivery == Some(true) { "manual".to_owned() } else { attempt.attempt.unwrap_or_default().to_string() },
         text(attempt.outcome),
         attempt.status.map_or_else(|| "-".to_owned(), |status| status.to_string()),
         format!("{}ms", attempt.duration_ms.unwrap_or_default()),
         text(attempt.endpoint),
+        bytes(attempt.topic),
         text(attempt.error),
-    ]);
-    cells.extend(id_flag.job_ids.then(|| escaped(attempt.topic.as_deref().unwrap_or_default()).into_owned()));
-    cells
+    ]
 }

@@ -4,18 +4,18 @@ use std::io;
 use std::time::Duration;
 
 use clap::Args;
-use hqueue::{Admin, JobState};
+use hqueue::{Admin, JobState, MessageId};
 use hqueue_json::JobSelector;
-use hqueue_protocol::duration;
 use hqueue_protocol::generated::{TJob, TJobs};
 use hqueue_protocol::rpc::{ListJobs, ListJobsArgs, ListJobsByStateArgs, SelectJobs, SelectJobsArgs};
+use hqueue_protocol::{JobId, duration};
 
 use super::jobs_by_state::{self, State};
 use super::selector::{SelectorFlags, counted};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::cells::{arguments, bytes, or_dash, text};
-use crate::output::{IdFlag, Table, print_json};
+use crate::output::{ImpliedIdFlag, Table, print_json};
 use crate::stderr::{say, warn};
 use crate::values;
 
@@ -48,7 +48,7 @@ pub(crate) struct Jobs {
     #[command(flatten)]
     selector: SelectorFlags,
     #[command(flatten)]
-    id_flag: IdFlag,
+    _id_flag: ImpliedIdFlag,
     #[command(flatten)]
     connection: Connection,
 }
@@ -74,9 +74,10 @@ impl Jobs {
         ];
         let listed: Vec<TJob> = jobs.running.into_iter().chain(jobs.waiting).chain(jobs.queued).flatten().collect();
         if !listed.is_empty() {
-            let details = ["TOPIC", "KEY", ">MESSAGES", ">ATTEMPT", "WORKER", ">AGE", "DUE", "ARGUMENTS", "ERROR"];
-            let mut table = Table::new(&[&["STATE"], self.id_flag.titles(), &details].concat());
-            listed.into_iter().for_each(|job| table.row(row(job, self.id_flag)));
+            let titles =
+                ["STATE", "JOB_ID", "TOPIC", "KEY", ">MESSAGES", ">ATTEMPT", "WORKER", ">AGE", "DUE", "ARGUMENTS", "ERROR"];
+            let mut table = Table::new(&titles);
+            listed.into_iter().for_each(|job| table.row(row(job)));
             table.write(&mut io::stdout().lock())?;
         } else if jobs.matching.is_none() {
             say("nothing is running or waiting for another attempt");
@@ -122,10 +123,19 @@ impl Jobs {
     }
 }
 
-fn row(job: TJob, id_flag: IdFlag) -> Vec<String> {
-    let mut cells = vec![job.reason.as_deref().map_or_else(|| "running".to_owned(), text)];
-    cells.extend(id_flag.cells(job.partition, job.id, job.job_i_d));
-    cells.extend([
+/// The broker sends no job id if it cannot read the message. The id of its position finds the job too.
+fn job_id(job: &TJob) -> String {
+    job.job_i_d.clone().unwrap_or_else(|| {
+        let id = job.id.clone().unwrap_or_default();
+        let id = MessageId::new(id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default());
+        JobId::Stored { partition: job.partition.unwrap_or_default(), id }.to_string()
+    })
+}
+
+fn row(job: TJob) -> Vec<String> {
+    vec![
+        job.reason.as_deref().map_or_else(|| "running".to_owned(), text),
+        job_id(&job),
         bytes(job.topic),
         bytes(job.key),
         job.messages.unwrap_or_default().to_string(),
@@ -135,6 +145,5 @@ fn row(job: TJob, id_flag: IdFlag) -> Vec<String> {
         or_dash(job.due_ms.map(hqueue_json::rfc3339)),
         arguments(job.arguments),
         job.error.as_deref().map(text).unwrap_or_default(),
-    ]);
-    cells
+    ]
 }

@@ -9,7 +9,7 @@ use hqueue_protocol::rpc;
 use super::list_subscribers;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Problems, Subscribers, escaped, print_cluster_text, print_json, print_queue_status};
+use crate::output::{ImpliedIdFlag, Problems, Subscribers, escaped, print_cluster_text, print_json, print_queue_status};
 use crate::stderr::say;
 use crate::values;
 
@@ -30,11 +30,8 @@ pub(crate) struct Status {
     /// By default, problems are listed and the exit code is 0.
     #[arg(long)]
     check: bool,
-    /// Add the job id to each problem that a certain job shows, such as a task's last error.
-    ///
-    /// JSON always includes it.
-    #[arg(long, hide_short_help = true)]
-    job_ids: bool,
+    #[command(flatten)]
+    _id_flag: ImpliedIdFlag,
     #[command(flatten)]
     connection: Connection,
 }
@@ -51,7 +48,7 @@ impl Status {
 
     async fn show_queue(&self, admin: &Admin, queue: &str) -> Result<(), Failure> {
         let status = admin.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: queue.into() }).await?;
-        let problems = Problems::of_queue(&status).with_job_ids(self.job_ids);
+        let problems = Problems::of_queue(&status);
         self.keep_checking(if self.connection.is_json() {
             print_json(&hqueue_json::QueueStatus::from(status))
         } else {
@@ -62,7 +59,7 @@ impl Status {
 
     async fn show_cluster(&self, admin: &Admin) -> Result<(), Failure> {
         let status = admin.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?;
-        let problems = Problems::of_cluster(&status).with_job_ids(self.job_ids);
+        let problems = Problems::of_cluster(&status);
         self.keep_checking(if self.connection.is_json() {
             print_json(&hqueue_json::ClusterStatus::from(status))
         } else {

@@ -16,7 +16,7 @@ struct PlacedLine {
     job_id: String,
 }
 
-/// The job id of a message is optional, because programs store listed messages again, and brokers before 0.1.6 refuse the field.
+/// A message or a dead letter in JSON. `import` and the HTTP API ignore the job id, so they accept this form.
 #[derive(Debug, Serialize)]
 struct WithJobId<T> {
     #[serde(flatten)]
@@ -43,19 +43,15 @@ pub(crate) fn write_message(out: &mut impl Write, style: Style, message: &Messag
         write_id_columns(out, style, message)?;
         return writeln!(out, "\t{}\t{}", escaped(&message.topic), escaped(&message.value));
     }
-    write_object(out, style, message, to_json(message))
+    write_object(out, message, to_json(message))
 }
 
 fn write_id_columns(out: &mut impl Write, style: Style, message: &Message) -> io::Result<()> {
     if style.has_job_ids { write!(out, "{}", message.job_id()) } else { write!(out, "{}\t{}", message.partition, message.id) }
 }
 
-fn write_object(out: &mut impl Write, style: Style, message: &Message, fields: impl Serialize) -> io::Result<()> {
-    if style.has_job_ids {
-        serde_json::to_writer(&mut *out, &WithJobId { fields, job_id: message.job_id() })?;
-    } else {
-        serde_json::to_writer(&mut *out, &fields)?;
-    }
+fn write_object(out: &mut impl Write, message: &Message, fields: impl Serialize) -> io::Result<()> {
+    serde_json::to_writer(&mut *out, &WithJobId { fields, job_id: message.job_id() })?;
     out.write_all(b"\n")
 }
 
@@ -73,7 +69,7 @@ pub(crate) fn write_dead_letter(out: &mut impl Write, style: Style, letter: &Dea
         return write_stack_trace(out, trace.unwrap_or_default());
     }
     let fields = hqueue_json::DeadLetter::new(to_json(message), *attempts, last_error, *since_ms).with_trace(trace);
-    write_object(out, style, message, fields)
+    write_object(out, message, fields)
 }
 
 /// Indents each line, and makes it safe for a terminal.
@@ -107,11 +103,12 @@ mod tests {
         assert_eq!(
             shown(Format::Json, b"t", "é\n".as_bytes(), &[("h", b"x"), ("b", b"\xff")]),
             "{\"partition\":3,\"id\":\"1700000000000:12\",\"topic\":\"t\",\"value\":\"é\\n\",\"headers\":{\"h\":\"x\"},\
-             \"headers_base64\":{\"b\":\"/w==\"}}\n"
+             \"headers_base64\":{\"b\":\"/w==\"},\"job_id\":\"3-1700000000000-12\"}\n"
         );
         assert_eq!(
             shown(Format::Json, b"\xff", b"\x00\xfe", &[]),
-            "{\"partition\":3,\"id\":\"1700000000000:12\",\"topic_base64\":\"/w==\",\"value_base64\":\"AP4=\"}\n"
+            "{\"partition\":3,\"id\":\"1700000000000:12\",\"topic_base64\":\"/w==\",\"value_base64\":\"AP4=\",\
+             \"job_id\":\"3-1700000000000-12\"}\n"
         );
     }
 

@@ -18,7 +18,7 @@ pub(crate) use self::problems::Problems;
 pub(crate) use self::status::{
     Subscribers, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
 };
-pub(crate) use self::style::{IdFlag, Style};
+pub(crate) use self::style::{IdFlag, ImpliedIdFlag, Style};
 pub(crate) use self::table::Table;
 pub(crate) use self::verification::print_verification;
 

@@ -33,17 +33,6 @@ impl Problems {
         Self { all, omitted: 0, names_queues: false }
     }
 
-    /// Ends the text of each problem that names a message with its job id, if that `is_wanted`.
-    pub(crate) fn with_job_ids(mut self, is_wanted: bool) -> Self {
-        for problem in self.all.iter_mut().filter(|_| is_wanted) {
-            if let Some((partition, id)) = problem.partition.zip(problem.message_i_d.as_ref().and_then(|id| id.parse().ok())) {
-                let text = problem.text.take().unwrap_or_default();
-                problem.text = Some(format!("{text} (job {})", JobId::Stored { partition, id }));
-            }
-        }
-        self
-    }
-
     /// Fails unless all of them are notices.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         let failing: Vec<_> = self.all.iter().filter(|problem| !is_notice(problem)).collect();
@@ -77,13 +66,19 @@ impl Problems {
     }
 
     fn line(&self, problem: &TProblem) -> String {
-        let text = problem.text.as_deref().unwrap_or_default();
+        let job = job_of(problem).map(|job| format!(" (job {job})")).unwrap_or_default();
+        let text = format!("{}{job}", problem.text.as_deref().unwrap_or_default());
         error_text(&match (&problem.subscriber, &problem.queue) {
             (Some(subscriber), Some(queue)) if self.names_queues => format!("subscriber {subscriber} of queue {queue}: {text}"),
             (Some(subscriber), _) => format!("subscriber {subscriber}: {text}"),
-            (None, _) => text.to_owned(),
+            (None, _) => text,
         })
     }
+}
+
+/// The job that shows the problem, such as the one with a task's last error.
+fn job_of(problem: &TProblem) -> Option<JobId> {
+    Some(JobId::Stored { partition: problem.partition?, id: problem.message_i_d.as_ref()?.parse().ok()? })
 }
 
 pub(super) fn is_notice(problem: &TProblem) -> bool {

@@ -112,7 +112,7 @@ def test_a_late_worker_keeps_the_job_after_the_one_that_it_reports(broker: Broke
         second = work(broker.url)
         # This is longer than the owner waits for workers to name their jobs.
         time.sleep(5)
-    job = broker.rows("scan", "q")[1]["id"]
+    job = broker.rows("scan", "q")[1]["job_id"]
     wait("the job", lambda: job in broker.run("jobs", "q", "s"))
     (tmp_path / "2").touch()
     broker.wait_until_consumed()
@@ -125,9 +125,9 @@ def test_a_job_that_is_ahead_of_the_stored_progress_can_be_interrupted(broker: B
     worker = work(broker.url)
     lose_a_result(broker, worker, tmp_path)
     broker.start()
-    job = broker.rows("scan", "q")[1]["id"]
+    job = broker.rows("scan", "q")[1]["job_id"]
     wait("the job", lambda: job in broker.run("jobs", "q", "s"))
-    broker.run("skip", "q", "s", "--partition", "0", "--id", job, "--interrupt", "--yes")
+    broker.run("skip", "q", "s", "--id", job, "--interrupt", "--yes")
     worker.wait_for("done", "c")
     assert worker.values("begin") == ["a/until1", "b/until2", "a/until1", "c"]
     assert job in broker.run("dlq", "list", "q", "s")

@@ -105,7 +105,7 @@ fn problems_appear_in_the_overview_until_they_are_fixed() {
     let details = http.get(SUBSCRIBER);
     assert!(details["dead_letters"] == 3 && details["call_latency_ms"].as_f64() > Some(0.0), "{details}");
     let listed = &http.get(&format!("{SUBSCRIBER}/dead-letters"))["dead_letters"];
-    assert_eq!(*listed, json!(letters(&broker, "q", "s")));
+    assert_eq!(*listed, json!(without_job_ids(letters(&broker, "q", "s"))));
 
     consumer.answer_all();
     http.post(&format!("{SUBSCRIBER}/resume"), "");

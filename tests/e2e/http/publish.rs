@@ -19,7 +19,7 @@ fn text_and_binary_messages_are_stored_as_sent() {
         messages[n]["id"] = stored["ids"][n].clone();
         assert!(http.get(&format!("queues/q/partitions/1/messages/{}", text(&stored["ids"][n]))) == messages[n], "message {n}");
     }
-    assert!(json!(broker.run(&["scan", "q", "--format", "json"]).json_lines()) == messages);
+    assert!(json!(scan_by_id(&broker, "q")) == messages);
 }
 
 #[test]
