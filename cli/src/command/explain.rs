@@ -11,8 +11,6 @@ use crate::failure::Failure;
 use crate::output::{print_explanation, print_json};
 use crate::values;
 
-const HANDLE_DIGITS: usize = 32;
-
 /// Show the delivery status of one message for each subscriber.
 ///
 /// A message can be delivered (when, where and on which attempt), in flight, waiting (and why), filtered out, expired,
@@ -23,8 +21,7 @@ pub(crate) struct Explain {
     #[arg(value_parser = values::queue)]
     queue: String,
     /// The partition number. A job id or the handle of a delayed put takes its place, and needs no id.
-    #[arg(value_parser = place)]
-    partition: Place,
+    partition: PartitionOrJob,
     /// The message id, as printed by put and scan.
     id: Option<MessageId>,
     /// Report on this subscriber only, instead of all.
@@ -34,26 +31,9 @@ pub(crate) struct Explain {
     connection: Connection,
 }
 
-#[derive(Clone, Debug)]
-enum Place {
-    Valid(PartitionOrJob),
-    /// Scripts rely on exit code 1 for this, so it is no usage error.
-    InvalidHandle,
-}
-
-fn place(text: &str) -> Result<Place, String> {
-    match text.parse() {
-        Err(_) if text.len() >= HANDLE_DIGITS => Ok(Place::InvalidHandle),
-        parsed => parsed.map(Place::Valid),
-    }
-}
-
 impl Explain {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let Place::Valid(first) = &self.partition else {
-            return Err(Failure::failed("invalid handle or job id: expected the 32 hexadecimal digits of a delayed put"));
-        };
-        let job = first.followed_by(self.id)?;
+        let job = self.partition.followed_by(self.id)?;
         let admin = self.connection.open().await?.admin();
         let queue_name = self.queue.into();
         let subscriber = self.name.unwrap_or_default().into();

@@ -45,6 +45,8 @@ fn wrong_usage_is_named() {
         (&["scan", "a b"], "A-Z a-z 0-9 _ . -"),
         (&["scan", "q", "--topic", ""], "1 to 255"),
         (&["put", "q", "--topic", "", "v"], "1 to 255"),
+        (&["dlq", "list", "q", "s", "--topic", ""], "1 to 255"),
+        (&["explain", "q", "0123456789abcdef0123456789abcdeg"], "or a job id"),
         (&["status", "a b"], "A-Z a-z 0-9 _ . -"),
         (&["poll", "q", "--name", "a b"], "A-Z a-z 0-9 _ . -"),
         (&["poll", "q", "--name", "s", "--max", "100001"], "from 1 to 100000"),

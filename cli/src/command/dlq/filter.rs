@@ -9,8 +9,6 @@ use crate::command::selector::SelectorFlags;
 use crate::failure::Failure;
 
 #[derive(Args, Debug, Default, PartialEq)]
-// An invalid topic selects no letter, which released scripts may rely on.
-#[command(mut_arg("topic", |topic| topic.value_parser(clap::builder::ValueParser::os_string())))]
 pub(super) struct LetterFilter {
     /// Select messages that were dead-lettered at or after this time, such as -2h or 2026-01-31T09:00:00Z.
     #[arg(long, aliases = ["from", "since"], value_name = "TIME", allow_hyphen_values = true, conflicts_with = "ids")]
