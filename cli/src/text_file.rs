@@ -57,7 +57,7 @@ fn decode(source: impl Read, max_mib: u64) -> io::Result<String> {
     let text = ["\r\r\n", "\r\n", "\r", "\n\u{feff}"]
         .iter()
         .fold(String::from_utf8_lossy(&bytes).into_owned(), |text, end| text.replace(end, "\n"));
-    // A comment may be in a legacy encoding. NUL indicates UTF-32, or UTF-16 without a byte order mark.
+    // A comment may be in an encoding such as Latin-1. NUL indicates UTF-32, or UTF-16 without a byte order mark.
     let is_garbled = |line: &str| {
         let before = line.split_once(char::REPLACEMENT_CHARACTER).map(|(before, _)| before);
         line.contains('\0')

@@ -36,7 +36,6 @@ pub struct Definition {
 /// Identifies a schedule within its queue. Bytes of the key that are not printable are escaped.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct ScheduleName {
     pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -22,7 +22,7 @@ pub struct Explanation {
     /// When a pending delayed put is due.
     #[serde(skip_serializing_if = "Option::is_none")]
     deliver_at: Option<String>,
-    /// This and the outcome are absent if the partition is on a broker before 0.1.5.
+    /// The id that `job`, `cancel` and `retry` take.
     #[serde(skip_serializing_if = "Option::is_none")]
     job_id: Option<String>,
     /// The `state` of its `JobStatus`.
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_explanation_keeps_its_released_form() {
+    fn an_explanation_has_its_documented_form() {
         let call = |attempt: i32| {
             TCallDetails::new(
                 "2026-03-29T02:30:00.000Z".to_owned(),

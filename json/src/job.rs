@@ -7,7 +7,6 @@ use crate::text::{id, job_id, list, lossy, rfc3339};
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Jobs {
     /// The longest running come first.
     running: Vec<Job>,
@@ -104,7 +103,6 @@ impl From<TJob> for Job {
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct SkippedJobs {
     /// The unfinished jobs that matched.
     messages: i64,
@@ -135,7 +133,6 @@ impl From<TSkippedJobs> for SkippedJobs {
 
 #[derive(Debug, Default, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct CancelledJobs {
     pub messages: i64,
     /// Matching schedules, which are kept.

@@ -8,7 +8,6 @@ use crate::job_status::JobStatus;
 /// A job's status after a request to cancel or retry it.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct JobChange {
     #[serde(flatten)]
     status: JobStatus,
@@ -25,7 +24,6 @@ impl From<TJobChange> for JobChange {
 /// The result of cancelling or retrying the jobs of a task or key.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct ChangedJobs {
     /// How many jobs were changed, or would be changed if this were not a dry run.
     jobs: i64,

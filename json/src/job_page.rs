@@ -9,7 +9,6 @@ use crate::text::{list, lossy, name, rfc3339};
 /// A page of a subscriber's jobs that are in one state.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct JobPage {
     /// Dead, succeeded and skipped jobs are listed newest first, and the others oldest first.
     jobs: Vec<ListedJob>,

@@ -7,7 +7,6 @@ use crate::text::{lossy, rfc3339};
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct JobStatus {
     job_id: String,
     /// `scheduled`, `queued`, `running`, `retrying`, `succeeded`, `dead`, `skipped` or `unknown`

@@ -1,10 +1,9 @@
 //! The JSON that `hqueue --format json` prints and the HTTP API exchanges, converted from and to the Thrift structs.
 //!
-//! Field names and their order are part of the released output. Doc comments become the descriptions in `openapi.json`.
+//! Users' programs read this JSON, so renaming or removing a field breaks them. Doc comments become the descriptions in `openapi.json`.
 
 mod attempt;
 mod cluster;
-#[doc(hidden)]
 pub mod definition;
 mod explanation;
 mod job;
@@ -36,10 +35,8 @@ pub use self::job_status::JobStatus;
 pub use self::message::*;
 pub use self::new_message::*;
 pub use self::queue::*;
-#[doc(hidden)]
 pub use self::ranges::partitions as partition_ranges;
 pub use self::selector::JobSelector;
-#[doc(hidden)]
 pub use self::source_text::source_text;
 pub use self::subscriber::*;
 pub use self::text::{escaped, rfc3339};

@@ -71,7 +71,6 @@ pub struct NewMessage<'a> {
 
 /// A validated [`NewMessage`] with its base64 decoded.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct DecodedMessage<'a> {
     pub partition: Option<i16>,
     pub topic: Cow<'a, [u8]>,

@@ -339,13 +339,11 @@ impl From<QueueChanges> for TQueueChanges {
 
 impl NewQueue {
     /// A queue with the default settings.
-    #[doc(hidden)]
     pub fn named(name: &str) -> Self {
         Self { name: name.to_owned(), ..Self::default() }
     }
 
     /// Rejects a setting that is given in both of its forms.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), &'static str> {
         check_forms([self.ttl, self.ttl_seconds], [self.dedup_window, self.dedup_window_ms])
     }
@@ -353,7 +351,6 @@ impl NewQueue {
 
 impl QueueChanges {
     /// Rejects a setting that is given in both of its forms.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), &'static str> {
         check_forms([self.ttl, self.ttl_seconds], [self.dedup_window, self.dedup_window_ms])
     }
@@ -373,7 +370,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_description_keeps_its_released_form() {
+    fn a_description_has_its_documented_form() {
         let queue = TQueueDescription { name: Some("q".into()), created_ms: Some(1_700_000_000_123), ..crate::unset() };
         assert_eq!(
             serde_json::to_string(&QueueDescription::from(queue.clone())).unwrap(),

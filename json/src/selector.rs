@@ -11,7 +11,6 @@ use crate::text::escaped;
 
 /// Selects the jobs that match every field that is set. Its JSON is sent between brokers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct JobSelector {
     pub topic: Option<Vec<u8>>,
     /// An empty key selects the jobs that have none, or an invented one.

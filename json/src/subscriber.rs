@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subscription_keeps_its_released_form() {
+    fn a_subscription_has_its_documented_form() {
         let mut status = TSubscriptionStatus {
             name: Some("s".into()),
             topics: Some(vec![b"a\xff".to_vec()]),

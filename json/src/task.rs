@@ -20,7 +20,7 @@ pub(crate) struct TaskStatus {
     dead: i64,
     /// Jobs that the task's `expires` or `missed` has skipped.
     skipped: i64,
-    /// Absent if the broker does not report it.
+    /// Absent if the jobs could not all be counted, as when a partition is offline.
     #[serde(skip_serializing_if = "Option::is_none")]
     workload: Option<Workload>,
     /// The time that all attempts ran.
