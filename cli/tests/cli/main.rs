@@ -8,4 +8,5 @@ mod long_runs;
 mod misreads;
 mod puts_and_scans;
 mod support;
+mod unknown_method;
 mod usage;
