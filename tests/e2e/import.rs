@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use hqueue_tests::{Broker, Message, PATIENCE, hqueue, wait};
-use serde_json::{Value, json};
+use serde_json::json;
 
 fn line(partition: i16, value: &str) -> String {
     format!("{}\n", json!({"partition": partition, "topic": "t", "value": value}))

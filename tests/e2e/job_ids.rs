@@ -253,4 +253,5 @@ fn the_status_names_a_blocked_job() {
     for command in [&["status"][..], &["status", "q"], &["status", "q", "--job-ids"], &["list_subscribers", "q"]] {
         assert!(broker.run(command).text().contains(&format!("(job {job})")), "{command:?}");
     }
+    assert_eq!(broker.run(&["skip", "q", "s", "--id", &job, "--yes", "--format=json"]).json()["job_id"], job);
 }

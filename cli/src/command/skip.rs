@@ -134,7 +134,7 @@ impl Skip {
             admin.skip_message(queue, subscriber, partition, Some(id)).await?;
         }
         if self.connection.is_json() {
-            print_json(&json!({"partition": partition, "id": id.to_string()}))?;
+            print_json(&json!({"partition": partition, "id": id.to_string(), "job_id": Placed { partition, id }.job_id()}))?;
         } else if self.dry_run {
             writeln!(stdout(), "would dead-letter message {id}")?;
         } else {

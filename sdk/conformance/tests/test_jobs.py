@@ -130,7 +130,7 @@ def test_a_job_that_is_ahead_of_the_stored_progress_can_be_interrupted(broker: B
     broker.run("skip", "q", "s", "--id", job, "--interrupt", "--yes")
     worker.wait_for("done", "c")
     assert worker.values("begin") == ["a/until1", "b/until2", "a/until1", "c"]
-    assert job in broker.run("dlq", "list", "q", "s")
+    assert job in broker.run("dlq", "list", "q", "s", "--job-ids")
 
 
 def test_a_draining_worker_keeps_its_job_across_a_restart(broker: Broker, work: Start) -> None:

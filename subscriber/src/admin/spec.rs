@@ -33,7 +33,7 @@ pub struct QueueSpec {
     /// Restore the stored messages of an earlier queue of this name whose metadata was lost. Every broker that has some of them
     /// must be running. The notices of [`Admin::create_queue`](super::Admin::create_queue) say what was adopted.
     pub adopt: bool,
-    /// Marks a queue of [tasks](crate::tasks), which `hqueue status` reports as a problem while it has jobs and no subscriber.
+    /// Marks a queue of [tasks](crate::tasks), so that `hqueue status` warns while it has jobs and no subscriber.
     pub for_jobs: bool,
 }
 

@@ -9,25 +9,25 @@ use crate::support::{Broker, eventually};
 
 #[tokio::test]
 async fn a_spec_sets_the_compression_and_the_deduplication_window() {
-    let broker = Broker::start().await;
+    let mut broker = Broker::start().await;
     let admin = broker.connect().await.admin();
     let spec = QueueSpec {
         name: "q".to_owned(),
         partitions: 1,
         ttl_seconds: 3600,
         dedup_window: Some(Duration::from_secs(600)),
-        compression: Some(Compression::Lz4),
+        compression: Some(Compression::Zstd),
         ..QueueSpec::default()
     };
     assert!(admin.ensure_queue(&spec).await.unwrap());
     let created = admin.call::<DescribeQueue>(&DescribeQueueArgs { queue_name: "q".into() }).await.unwrap();
-    assert_eq!((created.dedup_window_ms, created.compression.as_deref()), (Some(600_000), Some("lz4")));
+    assert_eq!((created.dedup_window_ms, created.compression.as_deref()), (Some(600_000), Some("zstd")));
     broker.stop().await;
 }
 
 #[tokio::test]
 async fn commands_count_what_they_skip_and_the_status_shows_it() {
-    let broker = Broker::start().await;
+    let mut broker = Broker::start().await;
     let queue = broker.queue("q", 1).await;
     let admin = broker.connect().await.admin();
     admin.add_subscriber("q", &SubscriberSpec { name: "s".to_owned(), ..SubscriberSpec::default() }).await.unwrap();

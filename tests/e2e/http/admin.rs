@@ -1,6 +1,6 @@
 //! Administration of queues and subscribers.
 
-use hqueue_tests::http::{text, values};
+use hqueue_tests::http::{text, values, without_job_ids};
 use hqueue_tests::letters::{QUICK, letters};
 use hqueue_tests::{Answer, Consumer};
 use serde_json::json;

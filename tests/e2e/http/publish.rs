@@ -1,6 +1,6 @@
 //! Puts, with their options and limits.
 
-use hqueue_tests::http::text;
+use hqueue_tests::http::{scan_by_id, text};
 use serde_json::json;
 
 use super::{MESSAGES, ONE_MESSAGE, start};
