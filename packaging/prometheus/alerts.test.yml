@@ -45,6 +45,10 @@ tests:
         values: 5x35 6x25
       - series: hqueue_delayed_overdue_seconds{instance="b",queue="q"}
         values: 1x30 120x30
+      - series: hqueue_cluster_member{instance="b",cluster_uuid="one"}
+        values: 1x60
+      - series: hqueue_cluster_member{instance="standby",cluster_uuid="one"}
+        values: 1x60
       - series: hqueue_outbox_active{instance="standby",database="d"}
         values: 0x60
       - series: hqueue_outbox_active{instance="b",database="d"}
@@ -166,7 +170,7 @@ tests:
           - {labels: '{alertname="HQueueJobsNotRunning"}', value: 1}
           - {labels: '{alertname="HQueueTaskFailing"}', value: 1}
           - {labels: '{alertname="HQueueSubscriptionStuck"}', value: 1}
-  # Two clusters have the same queue. A task fails on both brokers of staging, and production is behind and has dead letters.
+  # Two clusters with the label `hqueue_cluster` have the same queue. A task fails on both brokers of staging, and production is behind and has dead letters.
   - interval: 1m
     input_series:
       - series: hqueue_session_held{instance="a",pod="mq-0",hqueue_cluster="test",namespace="staging"}
@@ -192,11 +196,9 @@ tests:
           - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="test", namespace="staging", topic="mail"}', value: 1}
           - {labels: '{alertname="HQueueSubscriberLagging", hqueue_cluster="live", namespace="shop", team="pay"}', value: 1}
           - {labels: '{alertname="HQueueMessagesDeadLettered", hqueue_cluster="live", namespace="shop", team="pay"}', value: 1}
-  # Long jobs fill every slot. The exports end after four minutes, and the imports hang. The optional wait is on.
+  # Long jobs fill every slot. The exports end after four minutes, and the imports hang.
   - interval: 1m
     input_series:
-      - series: hqueue:wait_for_slow_jobs
-        values: 1x20
       - series: hqueue_problem{instance="b",kind="task_hung",severity="warning",queue="healthy",subscriber="tasks",topic="export"}
         values: _ 1x3 stale
       - series: hqueue_problem{instance="b",kind="workers_full",severity="warning",queue="healthy",subscriber="tasks"}
@@ -206,6 +208,7 @@ tests:
       - series: hqueue_problem{instance="b",kind="workers_full",severity="warning",queue="q",subscriber="tasks"}
         values: _ 1x20
     promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
       - expr: count by (alertname, queue, kind) (last_over_time(ALERTS{alertstate="firing"}[20m]))
         eval_time: 20m
         exp_samples:
@@ -213,8 +216,6 @@ tests:
   # A dead letter is left alone, and another comes after 30 minutes. The broker restarts just before a third, so its counter stays at 2.
   - interval: 1m
     input_series:
-      - series: hqueue:alert_on_new_dead_letters
-        values: 1x75
       - series: hqueue_problem{instance="b",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
         values: _x5 1x70
       - series: hqueue_dead_lettered_messages_total{instance="b",queue="q",subscriber="s"}
@@ -239,9 +240,15 @@ tests:
     input_series:
       - series: hqueue_session_held{instance="a",az="a",namespace="shop"}
         values: 1x8
+      - series: hqueue_cluster_member{instance="a",az="a",namespace="shop",cluster_uuid="one"}
+        values: 1x8
       - series: hqueue_session_held{instance="b",az="b",namespace="shop"}
         values: 1x8
+      - series: hqueue_cluster_member{instance="b",az="b",namespace="shop",cluster_uuid="one"}
+        values: 1x8
       - series: hqueue_session_held{instance="c",az="c",namespace="shop"}
+        values: 1x8
+      - series: hqueue_cluster_member{instance="c",az="c",namespace="shop",cluster_uuid="one"}
         values: 1x8
       - series: hqueue_problem{instance="a",az="a",namespace="shop",kind="task_failing",severity="warning",queue="everywhere",subscriber="s",topic="t"}
         values: 1x8
@@ -263,18 +270,24 @@ tests:
       - expr: sum without (alertstate, severity, subscriber) (ALERTS{alertstate="firing"})
         eval_time: 7m
         exp_samples:
-          - {labels: '{alertname="HQueueTaskFailing", namespace="shop", queue="everywhere", topic="t"}', value: 1}
-          - {labels: '{alertname="HQueueTaskFailing", namespace="shop", queue="cause", topic="t"}', value: 1}
-          - {labels: '{alertname="HQueueTaskFailing", namespace="shop", queue="moves", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="one", namespace="shop", queue="everywhere", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="one", namespace="shop", queue="cause", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="one", namespace="shop", queue="moves", topic="t"}', value: 1}
   # The brokers of one cluster differ in `namespace`.
   # A task fails on all of them, a cause and its effect are on different ones, and a problem moves every minute.
   - interval: 1m
     input_series:
       - series: hqueue_session_held{instance="a",namespace="a"}
         values: 1x8
+      - series: hqueue_cluster_member{instance="a",namespace="a",cluster_uuid="one"}
+        values: 1x8
       - series: hqueue_session_held{instance="b",namespace="b"}
         values: 1x8
+      - series: hqueue_cluster_member{instance="b",namespace="b",cluster_uuid="one"}
+        values: 1x8
       - series: hqueue_session_held{instance="c",namespace="c"}
+        values: 1x8
+      - series: hqueue_cluster_member{instance="c",namespace="c",cluster_uuid="one"}
         values: 1x8
       - series: hqueue_problem{instance="a",namespace="a",kind="task_failing",severity="warning",queue="everywhere",subscriber="s",topic="t"}
         values: 1x8
@@ -296,27 +309,12 @@ tests:
       - expr: sum without (alertstate, severity, subscriber) (ALERTS{alertstate="firing"})
         eval_time: 7m
         exp_samples:
-          - {labels: '{alertname="HQueueTaskFailing", queue="everywhere", topic="t"}', value: 1}
-          - {labels: '{alertname="HQueueTaskFailing", queue="cause", topic="t"}', value: 1}
-          - {labels: '{alertname="HQueueTaskFailing", queue="moves", topic="t"}', value: 1}
-  # By default, a hung task and full workers each raise their alert after 2 minutes.
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="one", queue="everywhere", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="one", queue="cause", topic="t"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="one", queue="moves", topic="t"}', value: 1}
+  # Workers that are full while no task seems to hang raise the alert after 2 minutes.
   - interval: 1m
     input_series:
-      - series: hqueue_problem{instance="b",kind="task_hung",severity="warning",queue="q",subscriber="s",topic="t"}
-        values: 1x5
-      - series: hqueue_problem{instance="b",kind="workers_full",severity="warning",queue="q",subscriber="s"}
-        values: 1x5
-    promql_expr_test:
-      - expr: sum without (alertstate, severity, subscriber) (ALERTS{alertstate="firing"})
-        eval_time: 2m
-        exp_samples:
-          - {labels: '{alertname="HQueueJobsNotRunning", kind="task_hung", queue="q", topic="t"}', value: 1}
-          - {labels: '{alertname="HQueueJobsNotRunning", kind="workers_full", queue="q"}', value: 1}
-  # The optional wait does not delay the alert for workers that are full while no task seems to hang.
-  - interval: 1m
-    input_series:
-      - series: hqueue:wait_for_slow_jobs
-        values: 1x5
       - series: hqueue_problem{instance="b",kind="workers_full",severity="warning",queue="q",subscriber="s"}
         values: 1x5
     promql_expr_test:
@@ -324,15 +322,103 @@ tests:
         eval_time: 2m
         exp_samples:
           - {labels: '{alertname="HQueueJobsNotRunning", kind="workers_full", queue="q"}', value: 1}
-  # By default, later dead letters raise no second alert.
+  # Two clusters share a job, a queue and the name of an outbox, and their targets have no labels. A task fails on both brokers of staging,
+  # whose subscriber has --notify. Production is behind, has dead letters, and does not relay its outbox.
   - interval: 1m
     input_series:
-      - series: hqueue_problem{instance="b",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
-        values: 1x30
-      - series: hqueue_dead_letters{instance="b",queue="q",subscriber="s"}
-        values: 1x20 2x10
+      - series: hqueue_session_held{job="hqueue",instance="a"}
+        values: 1x20
+      - series: hqueue_cluster_member{job="hqueue",instance="a",cluster_uuid="staging"}
+        values: 1x20
+      - series: hqueue_session_held{job="hqueue",instance="b"}
+        values: 1x20
+      - series: hqueue_cluster_member{job="hqueue",instance="b",cluster_uuid="staging"}
+        values: 1x20
+      - series: hqueue_session_held{job="hqueue",instance="c"}
+        values: 1x20
+      - series: hqueue_cluster_member{job="hqueue",instance="c",cluster_uuid="production"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="a",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="b",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="b",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_subscriber_notifies{job="hqueue",instance="a",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_outbox_active{job="hqueue",instance="a",database="d"}
+        values: 1x20
+      - series: hqueue_outbox_active{job="hqueue",instance="b",database="d"}
+        values: 0x20
+      - series: hqueue_problem{job="hqueue",instance="c",kind="behind",severity="notice",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="c",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_outbox_active{job="hqueue",instance="c",database="d"}
+        values: 0x20
+      - series: hqueue_dead_letters{job="hqueue",instance="b",queue="q",subscriber="s"}
+        values: 1+1x20
     promql_expr_test:
-      - expr: sum without (alertstate, severity, subscriber) (ALERTS{alertstate="firing"})
-        eval_time: 25m
+      - expr: count by (alertname, hqueue_cluster) (last_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
         exp_samples:
-          - {labels: '{alertname="HQueueMessagesDeadLettered", queue="q"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="staging"}', value: 1}
+          - {labels: '{alertname="HQueueSubscriberLagging", hqueue_cluster="production"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesDeadLettered", hqueue_cluster="production"}', value: 1}
+          - {labels: '{alertname="HQueueOutboxNotRelayed", hqueue_cluster="production"}', value: 1}
+  # Three standalone brokers share a job and a queue, and two of them the name of the instance. A task fails on one.
+  # The others have dead letters, and one of them keeps getting more.
+  - interval: 1m
+    input_series:
+      - series: hqueue_session_held{job="hqueue",instance="mq",namespace="staging"}
+        values: 1x20
+      - series: hqueue_session_held{job="hqueue",instance="mq",namespace="shop"}
+        values: 1x20
+      - series: hqueue_session_held{job="hqueue",instance="other"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="mq",kind="task_failing",severity="warning",queue="q",subscriber="s",namespace="staging",topic="mail"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="mq",kind="dead_letters",severity="warning",queue="q",subscriber="s",namespace="staging"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="mq",kind="dead_letters",severity="warning",queue="q",subscriber="s",namespace="shop"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="other",kind="dead_letters",severity="warning",queue="q",subscriber="s"}
+        values: 1x20
+      - series: hqueue_dead_letters{job="hqueue",instance="other",queue="q",subscriber="s"}
+        values: 1+1x20
+    promql_expr_test:
+      - expr: count by (alertname, hqueue_cluster, namespace, letters) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="staging/mq", namespace="staging"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesDeadLettered", hqueue_cluster="shop/mq", namespace="shop"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesDeadLettered", hqueue_cluster="other"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesDeadLettered", hqueue_cluster="other", letters="new"}', value: 1}
+  # A target's own label has priority, which separates a cluster from its restored copy. Another target has two ids for a while.
+  - interval: 1m
+    input_series:
+      - series: hqueue_session_held{job="hqueue",instance="mq",hqueue_cluster="copy"}
+        values: 1x20
+      - series: hqueue_cluster_member{job="hqueue",instance="mq",hqueue_cluster="copy",cluster_uuid="same"}
+        values: 1x20
+      - series: hqueue_session_held{job="hqueue",instance="mq",hqueue_cluster="live"}
+        values: 1x20
+      - series: hqueue_cluster_member{job="hqueue",instance="mq",hqueue_cluster="live",cluster_uuid="same"}
+        values: 1x20
+      - series: hqueue_session_held{job="hqueue",instance="moved"}
+        values: 1x20
+      - series: hqueue_cluster_member{job="hqueue",instance="moved",cluster_uuid="first"}
+        values: 1x20
+      - series: hqueue_cluster_member{job="hqueue",instance="moved",cluster_uuid="second"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="mq",kind="task_failing",severity="warning",queue="q",subscriber="s",hqueue_cluster="copy",topic="mail"}
+        values: 1x20
+      - series: hqueue_problem{job="hqueue",instance="mq",kind="dead_letters",severity="warning",queue="q",subscriber="s",hqueue_cluster="live"}
+        values: 1x20
+    promql_expr_test:
+      - expr: count by (alertname, hqueue_cluster) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HQueueTaskFailing", hqueue_cluster="copy"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesDeadLettered", hqueue_cluster="live"}', value: 1}
+      - {expr: count(hqueue:cluster), eval_time: 20m, exp_samples: [{labels: '{}', value: 1}]}

@@ -62,7 +62,10 @@ groups:
           summary: Queue {{ $labels.queue }} is not releasing delayed messages on time
       # The label `database` comes from the URL, so give all brokers the same one.
       - alert: HQueueOutboxNotRelayed
-        expr: sum by (database) (hqueue_outbox_active) == 0
+        expr: >-
+          sum by (hqueue_cluster, database) (
+            hqueue_outbox_active{hqueue_cluster=""} * ignoring (database, hqueue_cluster) group_left (hqueue_cluster) hqueue:cluster
+            or ignoring (hqueue_cluster) hqueue_outbox_active) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -109,24 +112,47 @@ groups:
   # The brokers decide what is a problem, and these rules present that.
   # - They drop the labels that tell brokers apart and keep firing for a while, so that an alert lasts while partitions move and brokers restart.
   # - A cause comes before its effects, whose rules look it up in ALERTS and stay quiet.
-  # - A cluster is the targets that have the same `job` and the same optional label `hqueue_cluster`.
-  # - An optional rule is off until you record the series that it names. docs/alerts.md shows how.
-  # - The kinds `incomplete` and `other` have no series.
+  # - A cluster is the targets that have the same `job` and `hqueue_cluster`. A target without that label gets it from hqueue:cluster.
+  # - The kind `incomplete` has no series.
   - name: hqueue-problems
     interval: 15s
     rules:
+      # The cluster of each target that does not name one. A standalone broker goes by its target, because a restored backup has the same ids.
+      # `topk` keeps the joins from failing while Prometheus has two ids for a target.
+      - record: hqueue:cluster
+        expr: >-
+          group without (cluster_uuid) (label_replace(
+            topk without (cluster_uuid) (1, hqueue_cluster_member{hqueue_cluster=""}), "hqueue_cluster", "$1", "cluster_uuid", "(.*)"))
+          or ignoring (hqueue_cluster) group without () (label_replace(
+            label_join(hqueue_session_held{hqueue_cluster=""}, "hqueue_cluster", "/", "namespace", "instance"),
+            "hqueue_cluster", "$1", "hqueue_cluster", "/(.*)"))
+      - record: hqueue:broker_problem
+        expr: >-
+          hqueue_problem{hqueue_cluster=""}
+            * ignoring (kind, severity, queue, subscriber, topic, hqueue_cluster) group_left (hqueue_cluster) hqueue:cluster
+          or ignoring (hqueue_cluster) hqueue_problem
+      - record: hqueue:subscriber_notifies
+        expr: >-
+          group by (job, hqueue_cluster, queue, subscriber) (
+            hqueue_subscriber_notifies{hqueue_cluster=""}
+              * ignoring (queue, subscriber, hqueue_cluster) group_left (hqueue_cluster) hqueue:cluster
+            or ignoring (hqueue_cluster) hqueue_subscriber_notifies)
+      # The counter starts again with its broker, and the gauge stays level if letters come and go, so neither is enough alone.
+      - record: hqueue:new_dead_letters
+        expr: increase(hqueue_dead_lettered_messages_total[10m]) > 0 or delta(hqueue_dead_letters[10m]) > 0
       # The clusters whose brokers differ in `namespace` or `team`. Looking back an hour keeps this steady while brokers restart.
       - record: hqueue:mixed_labels
         expr: >-
           count by (job, hqueue_cluster) (
-            group by (job, hqueue_cluster, namespace, team) (last_over_time(hqueue_session_held[1h]))) > 1
+            group by (job, hqueue_cluster, namespace, team) (
+              last_over_time(hqueue:cluster[1h]) or last_over_time(hqueue_session_held{hqueue_cluster!=""}[1h]))) > 1
       # The problems of each cluster. They keep `namespace` and `team`, unless that would split the cluster's alerts.
       - record: hqueue:problem
         expr: >-
           max by (job, hqueue_cluster, namespace, team, kind, severity, queue, subscriber, topic) (
-            hqueue_problem unless on (job, hqueue_cluster) hqueue:mixed_labels)
+            hqueue:broker_problem unless on (job, hqueue_cluster) hqueue:mixed_labels)
           or max by (job, hqueue_cluster, kind, severity, queue, subscriber, topic) (
-            hqueue_problem and on (job, hqueue_cluster) hqueue:mixed_labels)
+            hqueue:broker_problem and on (job, hqueue_cluster) hqueue:mixed_labels)
       # To get one notification when many tasks fail, group by `alertname` and `queue` in Alertmanager.
       # Dead letters that remain after the repair raise their own alert.
       - alert: HQueueTaskFailing
@@ -140,18 +166,15 @@ groups:
         expr: >-
           max by (job, hqueue_cluster, namespace, team, kind, queue, subscriber, topic) (
             hqueue:problem{kind=~"no_subscriber|task_unknown"} or hqueue:problem{kind="waiting", subscriber="tasks"}
-            or (hqueue:problem{kind=~"task_hung|workers_full"} unless on (job, hqueue_cluster, queue, subscriber)
-              (hqueue:problem{kind="task_hung"} and on () hqueue:wait_for_slow_jobs)))
+            or (hqueue:problem{kind="workers_full"} unless on (job, hqueue_cluster, queue, subscriber) hqueue:problem{kind="task_hung"}))
         for: 2m
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations: &jobs-not-running
           summary: Jobs of queue {{ $labels.queue }}{{ with $labels.topic }} for task {{ . }}{{ end }} do not run ({{ $labels.kind }})
-      # Optional. `task_hung` is a guess from earlier run times, so this gives jobs that only have more to do time to finish.
+      # `task_hung` is a guess from earlier run times, so this gives jobs that only have more to do time to finish.
       - alert: HQueueJobsNotRunning
-        expr: >-
-          max by (job, hqueue_cluster, namespace, team, queue, subscriber, topic) (hqueue:problem{kind="task_hung"})
-          and on () hqueue:wait_for_slow_jobs
+        expr: max by (job, hqueue_cluster, namespace, team, queue, subscriber, topic) (hqueue:problem{kind="task_hung"})
         for: 10m
         keep_firing_for: 3m
         labels: {severity: warning, kind: task_hung}
@@ -173,7 +196,7 @@ groups:
                 or on (job, hqueue_cluster, queue, subscriber) hqueue:problem{kind="keys_failing", severity!="notice"})
               unless on (job, hqueue_cluster, queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck)"})
             or (hqueue:problem{kind=~"paused|task_paused|disabled"}
-              unless on (job, hqueue_cluster, queue, subscriber) hqueue_subscriber_notifies),
+              unless on (job, hqueue_cluster, queue, subscriber) hqueue:subscriber_notifies),
             "cause", "$1", "kind", "(.*)"))
           or hqueue_held_back{cause=~"held|memory"}
         for: 15m
@@ -187,7 +210,7 @@ groups:
       - alert: HQueueSubscriberLagging
         expr: >-
           max by (job, hqueue_cluster, namespace, team, queue, subscriber) (hqueue:problem{kind="behind"})
-          unless on (job, hqueue_cluster, queue, subscriber) hqueue_subscriber_notifies
+          unless on (job, hqueue_cluster, queue, subscriber) hqueue:subscriber_notifies
           unless on (job, hqueue_cluster, queue, subscriber) ALERTS{alertstate="firing", cause!="task_paused",
             alertname=~"HQueue(TaskFailing|JobsNotRunning|SubscriptionStuck|MessagesHeldBack)"}
         for: 5m
@@ -232,13 +255,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters
-      # Optional. The alert above lasts as long as any letter, so it cannot tell of those that come after it has fired.
+      # The alert above lasts as long as any letter, so it cannot tell of those that come after it has fired.
       - alert: HQueueMessagesDeadLettered
         expr: >-
           max by (job, hqueue_cluster, namespace, team, queue, subscriber) (hqueue:problem{kind="dead_letters", severity!="notice"})
-          and on () hqueue:alert_on_new_dead_letters
-          and on (job, hqueue_cluster, queue, subscriber)
-            (increase(hqueue_dead_lettered_messages_total[10m]) > 0 or delta(hqueue_dead_letters[10m]) > 0)
+          and on (job, hqueue_cluster, queue, subscriber) (
+            hqueue:new_dead_letters{hqueue_cluster=""}
+              * ignoring (queue, subscriber, hqueue_cluster) group_left (hqueue_cluster) hqueue:cluster
+            or ignoring (hqueue_cluster) hqueue:new_dead_letters)
           and on (job, hqueue_cluster, queue, subscriber)
             ALERTS{alertname="HQueueMessagesDeadLettered", alertstate="firing", letters=""} offset 10m
           unless on (job, hqueue_cluster, queue, subscriber) ALERTS{alertname=~"HQueue(TaskFailing|SubscriptionStuck)"}

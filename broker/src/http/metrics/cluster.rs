@@ -2,11 +2,12 @@
 
 use prometheus_client::registry::Registry;
 
-use super::series::level;
-use crate::catalog::QueueRegistry;
-use crate::peer::{Access, Route, Router};
+use super::series::{Level, label, level};
+use crate::api::Context;
+use crate::peer::{Access, Route};
 
-pub(super) fn cluster_metrics(registry: &mut Registry, queues: &QueueRegistry, router: &Router) {
+pub(super) fn cluster_metrics(registry: &mut Registry, broker: &Context) {
+    let Context { registry: queues, router, identity, .. } = broker;
     let unopened = queues.unavailable().into_iter().filter_map(|queue| queue.record);
     let (mut held, mut offline) = (0, unopened.map(|record| u64::from(record.partitions.unsigned_abs())).sum());
     for queue in queues.queues() {
@@ -26,5 +27,8 @@ pub(super) fn cluster_metrics(registry: &mut Registry, queues: &QueueRegistry, r
         let brokers = cluster.members.brokers().len() as u64;
         level(registry, "brokers", "Live brokers, as seen by this one", brokers);
         level(registry, "balancer", "1 if this broker is the balancer", u64::from(cluster.balancer.is_elected()));
+        let member = Level::default();
+        member.get_or_create(&[("cluster_uuid", label(identity.cluster_id.as_bytes()))]).set(1);
+        registry.register("cluster_member", "Always 1. The alert rules tell clusters apart by its label", member);
     }
 }

@@ -74,7 +74,7 @@ impl MetricsSource {
         self.server_metrics(&mut registry);
         self.http_responses.register(&mut registry);
         self.process_metrics(&mut registry);
-        cluster_metrics(&mut registry, &self.broker.registry, &self.broker.router);
+        cluster_metrics(&mut registry, &self.broker);
         security_metrics(&mut registry, &self.broker.access);
         outbox_metrics(&mut registry, &self.broker.outboxes);
         loss_metrics(&mut registry, &self.broker);

@@ -143,9 +143,8 @@ fn jobs_that_hang_in_every_slot_are_noticed_after_all_brokers_have_crashed() {
 
 #[test]
 #[ignore = "needs promtool"]
-fn jobs_that_take_minutes_instead_of_seconds_raise_no_alert_with_the_optional_wait() {
+fn jobs_that_take_minutes_instead_of_seconds_raise_no_alert() {
     with_service(async |service| {
-        service.prometheus.opt_in("hqueue:wait_for_slow_jobs");
         service.enqueue(Task::Export, 30).await;
         service.run(1).await;
         service.deploy(|_| (minutes(4), false));

@@ -22,20 +22,13 @@ pub struct Prometheus {
     scrapes: u64,
     /// The values of each series that the rules use, by the number of the scrape.
     series: BTreeMap<String, BTreeMap<u64, String>>,
-    /// The series that turn on optional rules.
-    options: Vec<&'static str>,
 }
 
 impl Prometheus {
     pub fn new() -> Self {
         let rules = fs::read_to_string(format!("{DIRECTORY}/alerts.yml")).unwrap();
         let ticks = interval(Duration::from_secs(INTERVAL_SECONDS));
-        Self { rules, ticks, scrapes: 0, series: BTreeMap::new(), options: Vec::new() }
-    }
-
-    /// Turns on the optional rule that looks for this series.
-    pub fn opt_in(&mut self, series: &'static str) {
-        self.options.push(series);
+        Self { rules, ticks, scrapes: 0, series: BTreeMap::new() }
     }
 
     /// The other brokers count as down.
@@ -92,9 +85,6 @@ impl Prometheus {
         for (series, values) in &self.series {
             let values: Vec<_> = (0..self.scrapes).map(|scrape| values.get(&scrape).map_or("stale", String::as_str)).collect();
             input.push(json!({"series": series, "values": values.join(" ")}));
-        }
-        for series in &self.options {
-            input.push(json!({"series": series, "values": format!("1x{}", self.scrapes)}));
         }
         let interval = format!("{INTERVAL_SECONDS}s");
         let test = json!({"interval": interval, "input_series": input, "promql_expr_test": checks});
