@@ -146,19 +146,32 @@ fn mask_after(text: &str, prefix: &str, least: usize) -> String {
     out + rest
 }
 
-/// Masks the credentials and the query of each URL.
+/// Masks the credentials and the query of each URL. A [`GAP`] in either is kept, because a broker hides the text after it.
 fn mask_urls(text: &str) -> String {
     let (mut out, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once("://") {
         let word = after.split(|c: char| c.is_whitespace() || "\"`\\".contains(c)).next().unwrap_or_default();
         let url = word.trim_end_matches([':', ';', ',', '.', ')', '\'']);
-        let (location, query) = url.split_once('?').map_or((url, ""), |(location, _)| (location, "?***"));
+        let (location, query) = url.split_once('?').map_or((url, None), |(location, query)| (location, Some(query)));
         let authority = location.split('/').next().unwrap_or_default();
-        let from_host = authority.rfind('@').and_then(|at| location.get(at..));
-        out.extend([before, "://", from_host.map_or("", |_| MASK), from_host.unwrap_or(location), query]);
+        let (credentials, from_host) = location.split_at(authority.rfind('@').unwrap_or(0));
+        out.extend([before, "://"]);
+        if from_host.starts_with('@') {
+            push_mask(&mut out, credentials);
+        }
+        out.push_str(from_host);
+        if let Some(query) = query {
+            out.push('?');
+            push_mask(&mut out, query);
+        }
         rest = after.strip_prefix(url).unwrap_or_default();
     }
     out + rest
+}
+
+fn push_mask(out: &mut String, secret: &str) {
+    out.push_str(MASK);
+    out.extend(secret.contains(GAP).then_some(GAP));
 }
 
 #[cfg(test)]
@@ -173,6 +186,7 @@ mod tests {
             ("string \"whsec_AB+/c=\", expected whsec_ or whsec_...", "string \"whsec_***\", expected whsec_ or whsec_..."),
             (&token, "no file hq_***."),
             ("queue hq_orders", "queue hq_orders"),
+            ("https://h/?t=x…y z, http://u…p@h", "https://h/?***… z, http://***…@h"),
             ("\"http://u:p@ss@h:1/a@b?t=x\": no", "\"http://***@h:1/a@b?***\": no"),
             ("https://h/?t=x: refused; use tls://h:1 or http://", "https://h/?***: refused; use tls://h:1 or http://"),
         ] {

@@ -32,6 +32,7 @@ mod destinations;
 mod disk_full;
 mod durability;
 mod earlier_jobs;
+mod error_causes;
 mod expiry_counts;
 mod explain;
 mod explain_lasting;

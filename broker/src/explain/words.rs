@@ -15,9 +15,9 @@ use super::verdict::{Reason, Verdict, Wait, of_gone, wait_of_retry, was_buried};
 use crate::catalog::letter_format::Removal;
 use crate::partition::Found;
 use crate::peer::calls::FormerLetter;
+use crate::problem::redaction::redacted;
 use crate::subscription::{Call, CallResult, Mover, What};
 use crate::time::Moment;
-use crate::webhook::without_excerpt;
 
 /// Of the calls that carried a message the last so many are told.
 const CALLS: usize = 20;
@@ -166,7 +166,7 @@ fn last_reply<'a>(facts: &'a Facts, letter: &'a Letter) -> &'a str {
 
 fn calls(facts: &Facts) -> Vec<TCallDetails> {
     let detail = |past: &super::facts::Past| match &past.event.what {
-        // These tries were never among the calls, and would crowd out those that the webhook has answered.
+        // The tries to connect would crowd out the calls that the webhook has answered. `attempts` lists them.
         What::Call(call) if call.is_cut_off() && hqueue_metadata::is_webhook(&call.endpoint) => None,
         What::Call(call) if past.carried => Some(TCallDetails {
             time: Some(past.event.at.to_string()),
@@ -301,7 +301,7 @@ fn soon(wait: Option<Duration>, what: &str) -> String {
     format!("{what} in {}", duration::format(Duration::from_millis(u64::try_from(rounded.as_millis()).unwrap_or(u64::MAX))))
 }
 
-/// Whether a sentence may quote keys and the responses of webhooks.
+/// Whether a sentence may quote keys and the private parts of errors.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Content {
     Shown,
@@ -310,7 +310,7 @@ enum Content {
 
 impl Content {
     fn error(self, error: &str) -> &str {
-        if self == Self::Shown { error } else { without_excerpt(error) }
+        if self == Self::Shown { error } else { redacted(error) }
     }
 }
 

@@ -49,7 +49,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// A kind that only a newer broker knows is treated like `Other`, but keeps its name and severity.
+            /// A peer's kind that this broker does not know is treated like `Other`, but keeps its name and severity.
             pub fn of(problem: &TProblem) -> Self {
                 match problem.kind.as_deref() {
                     $(Some($name) => Self::$kind,)*
@@ -111,7 +111,7 @@ impl Kind {
         self.row().1
     }
 
-    /// A problem without a subject. The summary must not quote a key or a webhook's response, which have fields of their own.
+    /// A problem without a subject. The summary must not quote a key or a consumer's error, which have fields of their own.
     pub fn problem(self, summary: impl Into<String>) -> TProblem {
         let (name, severity) = self.row();
         TProblem {

@@ -13,6 +13,7 @@
 pub mod findings;
 mod kind;
 pub mod list;
+pub mod redaction;
 pub mod released;
 pub mod rules;
 pub mod sentence;

@@ -6,10 +6,10 @@ use hqueue_protocol::generated::TProblem;
 use hqueue_protocol::text::escaped;
 
 use super::Kind;
+use super::redaction::redact;
 use crate::webhook::{join_excerpt, split_excerpt};
 
 pub const HIDDEN: &str = "(hidden)";
-/// Brokers before 0.1.4 hide everything from this phrase to the last quotation mark.
 pub(super) const BEFORE_KEY: &str = " of key ";
 
 /// Adds an error in the form in which it is stored, which may end with a webhook's response.
@@ -23,6 +23,7 @@ pub fn hide(problem: &mut TProblem) {
     for key in problem.keys.iter_mut().flatten() {
         *key = HIDDEN.into();
     }
+    problem.error.iter_mut().for_each(redact);
     problem.response_body = None;
     write(problem);
 }

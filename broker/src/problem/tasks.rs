@@ -39,7 +39,7 @@ pub(super) fn problems(status: &TSubscriptionStatus, findings: &Findings, mut wa
 
 /// A dependency that stops answering holds up many tasks, of which none need have half of the slots.
 ///
-/// 0.1.5 did not report this, and its alert rules match `task_hung` at any severity. So it is a notice with a kind of its own.
+/// No single task is clearly at fault, so it is a notice with a kind of its own.
 fn hung_together(status: &TSubscriptionStatus, findings: &Findings) -> Option<TProblem> {
     let has_ready = status.workload.as_ref().is_some_and(|jobs| jobs.ready > Some(0));
     let has_full_worker = status.workers.iter().flatten().any(|worker| worker.full_ms.is_some());

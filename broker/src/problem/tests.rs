@@ -8,6 +8,7 @@ use super::findings::{Excuse, Findings, TaskFindings};
 use super::trend::{Outcomes, TaskTrend};
 use super::{Kind, Severity, list, rules, sentence, subscriber};
 
+/// A status whose problems are not decided yet.
 fn status(name: &str, state: &str, lag: i64) -> TSubscriptionStatus {
     TSubscriptionStatus {
         name: Some(name.into()),
@@ -66,7 +67,7 @@ fn with_workers(ready: i64, workers: Vec<TWorkerStatus>) -> TSubscriptionStatus 
 }
 
 #[test]
-fn each_state_keeps_its_released_sentence() {
+fn each_state_has_its_sentence() {
     for (state, text) in [
         ("blocked", "blocked by a message after 16 attempts, 7 messages wait; use resume to retry"),
         ("failing", "failing on every message, attempt 16, 7 messages wait"),
@@ -100,6 +101,16 @@ fn brokers_report_one_problem_with_the_whole_backlog_and_the_latest_error() {
 }
 
 #[test]
+fn a_hidden_problem_has_no_causes() {
+    let last_error = Some("cannot save; caused by: private".to_owned());
+    let mut problems = decide(TSubscriptionStatus { last_error, last_error_time: None, ..status("s", "retrying", 7) });
+    assert_eq!(texts(&problems), ["retrying, 7 messages wait: cannot save; caused by: private"]);
+    sentence::hide(&mut problems[0]);
+    assert_eq!(texts(&problems), ["retrying, 7 messages wait: cannot save"]);
+    assert_eq!(problems[0].error.as_deref(), Some("cannot save"));
+}
+
+#[test]
 fn a_list_is_sorted_before_it_is_cut() {
     let mut subscriptions: Vec<_> = (0..150).map(|n| status(&format!("a{n}"), "paused", 1)).collect();
     subscriptions.push(status("zebra", "blocked", 1));
@@ -113,7 +124,7 @@ fn a_list_is_sorted_before_it_is_cut() {
 }
 
 #[test]
-fn a_kind_from_a_newer_broker_keeps_its_name_and_severity() {
+fn an_unknown_kind_keeps_its_name_and_severity() {
     let trial = TProblem { kind: Some("trial".to_owned()), ..Kind::Broken.problem("new") };
     let mut problems = vec![Kind::Held.problem("known"), trial];
     list::arrange(&mut problems);
@@ -203,7 +214,7 @@ fn tasks_that_hang_together_are_only_a_notice() {
         of_tasks(with_workers(3, vec![full_worker("busy", "mail")]), &tasks).iter().map(Kind::of).collect::<Vec<_>>()
     };
     assert_eq!(found(16), [Kind::TasksSlow, Kind::Lagging]);
-    assert!(found(16).iter().all(|kind| kind.usual_severity() == Severity::Notice), "the check passes, as in 0.1.5");
+    assert!(found(16).iter().all(|kind| kind.usual_severity() == Severity::Notice), "the check passes");
     assert_eq!(found(32), [Kind::Lagging]);
 }
 

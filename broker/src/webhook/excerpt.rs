@@ -1,5 +1,4 @@
-//! The start of a webhook's error response. It may quote a message, so it is kept out of the log and from callers who may not read
-//! messages.
+//! The start of a webhook's error response. It may quote a message, so `problem::redaction` hides it.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +46,7 @@ fn mask(body: &[u8], secrets: &[String]) -> Vec<u8> {
     out
 }
 
-/// The error without its excerpt.
+/// The error as the history stores it. It still has its causes, so it is not fit for the log.
 pub fn without_excerpt(error: &str) -> &str {
     split_excerpt(error).0
 }

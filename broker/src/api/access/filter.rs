@@ -1,4 +1,4 @@
-//! Removes from a result the queues, message keys, stack traces and webhook responses that its caller may not see.
+//! Removes from a result the queues, message keys, stack traces and parts of errors that its caller may not see.
 
 use hqueue_protocol::generated::{
     TAttempts, TClusterStatus, TDelayedPage, TDelayedPut, TExplanation, TJobChange, TJobPage, TJobStatus, TJobs, TProblem,
@@ -7,8 +7,8 @@ use hqueue_protocol::generated::{
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
 
+use crate::problem::redaction::redact;
 use crate::problem::{Kind, list, released, sentence};
-use crate::webhook::without_excerpt;
 
 /// Implemented on a method's arguments. A filtered method implements it only for its Thrift result, so a front end cannot convert
 /// the result before it is filtered.
@@ -78,7 +78,7 @@ impl Filter<TAttempts> for rpc::ListAttemptsArgs {
     fn filter(&self, principal: &Principal, found: &mut TAttempts) {
         if !principal.may(Action::Consume, &self.queue_name, None) {
             for attempt in found.attempts.iter_mut().flatten() {
-                attempt.error.iter_mut().for_each(hide_excerpt);
+                attempt.error.iter_mut().for_each(redact);
                 attempt.trace = None;
             }
         }
@@ -117,7 +117,7 @@ fn hide_errors(principal: &Principal, queue: &[u8], status: &mut TJobStatus) {
         status.error = None;
         status.worker = None;
     } else if !principal.may(Action::Consume, queue, None) {
-        status.error.iter_mut().for_each(hide_excerpt);
+        status.error.iter_mut().for_each(redact);
     }
 }
 
@@ -142,7 +142,7 @@ impl Filter<TJobs> for rpc::SelectJobsArgs {
 fn hide_job_contents(principal: &Principal, queue: &[u8], jobs: &mut TJobs) {
     if !principal.may(Action::Consume, queue, None) {
         for job in jobs.running.iter_mut().chain(&mut jobs.waiting).chain(&mut jobs.queued).flatten() {
-            job.error.iter_mut().for_each(hide_excerpt);
+            job.error.iter_mut().for_each(redact);
             job.key = None;
             job.arguments = None;
         }
@@ -184,7 +184,7 @@ fn hide_details(principal: &Principal, queue: &[u8], explanation: &mut TExplanat
         for status in explanation.subscriptions.iter_mut().flatten() {
             status.calls.iter_mut().flatten().for_each(|call| call.trace = None);
             let results = status.calls.iter_mut().flatten().map(|call| &mut call.result);
-            results.chain([&mut status.last_error]).flatten().for_each(hide_excerpt);
+            results.chain([&mut status.last_error]).flatten().for_each(redact);
             status.text = status.redacted_text.take();
         }
     }
@@ -209,8 +209,8 @@ fn hide_content(principal: &Principal, queue: &[u8], subscriptions: &mut [TSubsc
             hide_problems(principal, problems);
             status.warnings = Some(released::warnings(&*problems));
             let causes = status.blocked_partitions.iter_mut().flatten().filter_map(|blocked| blocked.cause.as_mut());
-            causes.chain(&mut status.last_error).for_each(hide_excerpt);
-            status.tasks.iter_mut().flatten().filter_map(|task| task.last_error.as_mut()).for_each(hide_excerpt);
+            causes.chain(&mut status.last_error).for_each(redact);
+            status.tasks.iter_mut().flatten().filter_map(|task| task.last_error.as_mut()).for_each(redact);
         }
     }
 }
@@ -225,8 +225,4 @@ fn hide_problems(principal: &Principal, problems: &mut [TProblem]) {
             sentence::hide(problem);
         }
     }
-}
-
-fn hide_excerpt(error: &mut String) {
-    error.truncate(without_excerpt(error).len());
 }

@@ -20,8 +20,8 @@ use crate::dead_letters::offers::slice_of;
 use crate::dead_letters::{DeadLetters, store};
 use crate::memory::{Budget, Tenant, cost};
 use crate::peer::job_calls::{AttemptEnding, OfferedAttempt};
+use crate::problem::redaction::redacted;
 use crate::refusal::Refusal;
-use crate::webhook::without_excerpt;
 use crate::wire::to_i64;
 
 /// The pause between two cycles is this short while attempts keep ending, so that the workers do not run dry.
@@ -234,7 +234,7 @@ impl<'a> Driver<'a> {
         store::replace(letters, copies).await?;
         for ((partition, id), job_id, (attempts, error)) in dead {
             let (queue, subscriber) = (self.queue, self.subscriber);
-            let error = without_excerpt(&error);
+            let error = redacted(&error);
             tracing::warn!(
                 queue, subscriber, partition, %id, attempts, count = 1, event = "dead_lettered", %job_id,
                 "dead-lettered: {error}"

@@ -16,12 +16,12 @@ use super::connections::{Connection, ConnectionSet};
 use super::policy::EndpointPolicy;
 use super::scheduler::Scheduler;
 use super::stream_task::StreamTask;
+use crate::problem::redaction::redacted;
 use crate::subscription::flow::{ConnectionAccount, DeliveryBudget, FlowOptions, Window};
 use crate::subscription::health::{Health, State};
 use crate::subscription::report::LastError;
 use crate::subscription::transport::{Connector, EndpointSpec, Link};
 use crate::time::Moment;
-use crate::webhook::without_excerpt;
 
 /// An endpoint that stays idle runs no task.
 #[derive(Debug)]
@@ -170,12 +170,12 @@ impl Endpoint {
         self.last_error.lock().is_some()
     }
 
-    /// Why it is not healthy. The text may be logged, because it quotes no response.
+    /// Why it is not healthy. The text is redacted, so it may be logged.
     pub(super) fn reason(&self) -> String {
         if self.is_reserved() {
             return "it is reserved for the last attempt of a message that may have crashed it".to_owned();
         }
-        self.last_error().map(|error| without_excerpt(&error.text).to_owned()).unwrap_or_default()
+        self.last_error().map(|error| redacted(&error.text).to_owned()).unwrap_or_default()
     }
 
     pub fn connection_bytes(&self) -> usize {

@@ -11,8 +11,8 @@ use super::call_log::Calls;
 use super::counters::Counters;
 use super::task_figures::TaskFigures;
 use super::trouble::OutageWatch;
+use crate::problem::redaction::redacted;
 use crate::time::Moment;
-use crate::webhook::without_excerpt;
 
 /// How long lost messages, or a lost record, fail `status --check`. Any monitor polls more often than this.
 pub const LOSS_SHOWN_MS: i64 = 3_600_000;
@@ -97,7 +97,7 @@ impl Reporter {
     }
 
     /// Celery also acknowledges tasks that have failed, were revoked or have not started yet.
-    /// It is recognised by its name, because the transport of 0.1.4 does not say so.
+    /// It is recognised by its name, because its registration does not say so.
     pub fn is_celery(&self) -> bool {
         self.name == Self::CELERY_SUBSCRIBER
     }
@@ -131,14 +131,14 @@ impl Reporter {
 
     /// The part of the last error that may be logged.
     pub fn last_logged_error(&self) -> String {
-        self.last_error().map(|error| without_excerpt(&error.text).to_owned()).unwrap_or_default()
+        self.last_error().map(|error| redacted(&error.text).to_owned()).unwrap_or_default()
     }
 
     /// Keeps the error for `status`, and logs it at a limited rate.
     pub fn note_error(&self, text: &str) {
         let mut last = self.last_error.lock();
-        let logged = without_excerpt(text);
-        let is_new = last.as_ref().is_none_or(|last| without_excerpt(&last.text) != logged);
+        let logged = redacted(text);
+        let is_new = last.as_ref().is_none_or(|last| redacted(&last.text) != logged);
         if let Some(held_back) = self.error_lines.pass_up_to(if is_new { MAX_LINES } else { 1 }) {
             tracing::warn!(queue = self.queue, subscriber = self.name, held_back, event = "call_failed", "call failed: {logged}");
         }

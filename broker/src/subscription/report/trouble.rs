@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::watchlist::{SubscriberKey, Watchlists};
+use crate::problem::redaction::redacted;
 use crate::time::Moment;
-use crate::webhook::without_excerpt;
 use crate::wire::to_i64;
 
 /// Holds a URL and a status. A subscriber's record can have more than a dozen errors.
@@ -78,7 +78,7 @@ pub struct Streak {
     is_unreachable: bool,
     /// A message was at stake: a call has failed, or messages were found to be waiting.
     pub is_confirmed: bool,
-    /// The latest error, without a response body.
+    /// The latest error, redacted.
     pub error: String,
 }
 
@@ -111,7 +111,7 @@ impl State {
             error: String::new(),
         });
         streak.failures += 1;
-        streak.error = sanitized(without_excerpt(error), MAX_ERROR_BYTES);
+        streak.error = sanitized(redacted(error), MAX_ERROR_BYTES);
         streak
     }
 

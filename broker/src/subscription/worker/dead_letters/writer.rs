@@ -11,18 +11,18 @@ use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::StoreError;
 use tokio::time::{sleep, timeout};
 
-use super::cause::Causes;
+use super::cause::add_causes;
 use super::gate::{LetterPass, WRITE_BYTES};
 use super::removal;
 use crate::memory::Tenant;
 use crate::partition::{MessageScanner, TopicFilter};
+use crate::problem::redaction::redacted;
 use crate::subscription::letter::DeadLetter;
 use crate::subscription::report::Reporter;
 use crate::subscription::worker::account::Circumstances;
 use crate::subscription::worker::context::WorkerContext;
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
-use crate::webhook::without_excerpt;
 use crate::wire::job_id;
 
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -117,7 +117,8 @@ async fn store(worker: &Arc<SubscriptionWorker>) -> Result<(), String> {
     let turn = context.letter_gate.enter().await;
     let limit = if context.letter_gate.is_open() { BATCH_BYTES / LETTER_BYTES } else { 1 };
     let action = worker.update(|state| if has_letters(context, state) { state.poll(Demand::Letters(limit)) } else { None });
-    let Some(Action::StoreLetters(letters)) = action else { return Ok(()) };
+    let Some(Action::StoreLetters(mut letters)) = action else { return Ok(()) };
+    add_causes(&mut letters, context, worker.partition());
     removal::spare(worker, &letters).await;
     let fates = write(worker, &letters, turn).await?;
     worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(fates)));
@@ -153,11 +154,13 @@ fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, 
     }
     let Reporter { queue, name: subscriber, .. } = &*context.reporter;
     // A message that has failed gets a line of its own. Those that were never tried share one.
-    for group in stored.chunk_by(|(one, _), (next, _)| one.attempts == 0 && next.attempts == 0 && one.error == next.error) {
+    let share_a_line =
+        |one: &Letter, next: &Letter| one.attempts == 0 && next.attempts == 0 && redacted(&one.error) == redacted(&next.error);
+    for group in stored.chunk_by(|(one, _), (next, _)| share_a_line(one, next)) {
         let Some((Letter { id, attempts, error }, job_id)) = group.first() else { continue };
         tracing::warn!(
             queue, subscriber, partition, %id, attempts, count = group.len(), event = "dead_lettered", %job_id,
-            "dead-lettered: {}", without_excerpt(error)
+            "dead-lettered: {}", redacted(error)
         );
     }
 }
@@ -203,7 +206,6 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
     let Some((first, last)) = letters.first().zip(letters.last()) else { return Ok(batch) };
     let mut scanner =
         MessageScanner::new(Arc::clone(&context.store), partition, TopicFilter::default(), first.id, last.id.successor());
-    let causes = Causes::of(letters, context, partition);
     let mut reads = 0;
     let mut next: Option<StoredSlice> = None;
     for letter in letters {
@@ -231,7 +233,7 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
             batch.fates.push(Fate::Cancelled(context.reporter.tasks.admit(stored.topic)));
             continue;
         }
-        let trace = trace_of(worker, letter).or_else(|| causes.as_ref()?.describe(letter));
+        let trace = trace_of(worker, letter);
         let bytes = message.bytes.len() + letter.error.len() + trace.as_ref().map_or(0, String::len) + LETTER_BYTES;
         if batch.bytes + bytes <= BATCH_BYTES {
             // A copy does not keep the rest of its block in memory.
