@@ -72,11 +72,11 @@ def attempts(name: str, only_unsuccessful: bool = False) -> list[dict[str, Any]]
     If the reply has a `next_cursor`, pass it as `cursor=` to get the next page. Add `id=` with a `webhook-id` to follow one event.
     GET events/partitions/{partition}/messages/{id} returns the event that a call carried.
 
-    While an endpoint accepts no connection, only the first failure is listed, and the waiting events have the cause in their state.
-    `outcome=cut_off` lists the further tries, and the requests that broke on a reused connection, which the customer may have got.
+    While an endpoint accepts no connection, only the first try is `failed`, and the waiting events have the cause in their state.
+    The further tries are `cut_off`. So are the requests that broke on a reused connection, which the customer may have got.
     After a crash of the broker, the list can lack a request that the customer has received.
     """
-    outcomes = "&outcome=failed,rejected,busy" if only_unsuccessful else ""
+    outcomes = "&outcome=failed,rejected,busy,cut_off" if only_unsuccessful else ""
     return list(call("GET", f"events/subscribers/{name}/attempts?limit=50{outcomes}")["attempts"])
 
 def replay_last_hour(name: str) -> None:

@@ -45,7 +45,7 @@ pub struct Attempt {
     /// The attempt number of the first message. It repeats after a call that did not count against the message.
     attempt: i32,
     endpoint: String,
-    /// `delivered`, `failed`, `rejected` or `busy`, or `cut_off`, which is listed only if the query names it.
+    /// `delivered`, `failed`, `rejected`, `busy` or `cut_off`
     outcome: String,
     /// The HTTP status, if a webhook responded.
     #[serde(skip_serializing_if = "Option::is_none")]

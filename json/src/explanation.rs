@@ -124,7 +124,7 @@ pub struct Call {
     /// How long the whole call took.
     #[serde(skip_serializing_if = "Option::is_none")]
     duration_ms: Option<i64>,
-    /// `delivered`, `failed`, `rejected` or `busy`
+    /// `delivered`, `failed`, `rejected`, `busy` or `cut_off`
     #[serde(skip_serializing_if = "Option::is_none")]
     outcome: Option<String>,
     /// The HTTP status, if a webhook responded.

@@ -78,7 +78,7 @@ fn a_retried_letter_that_was_deferred_does_not_show_its_old_error() {
 }
 
 #[test]
-fn a_run_that_was_cut_off_is_listed_on_request_and_is_no_attempt() {
+fn a_run_that_was_cut_off_is_listed_and_is_no_attempt() {
     let mut broker = start(&["--history", "ttl"]);
     let mut worker = Stream::worker(&broker, "s", 1, &["report"]);
     let job = enqueue(&broker, "report", "a");
@@ -91,15 +91,14 @@ fn a_run_that_was_cut_off_is_listed_on_request_and_is_no_attempt() {
             broker.stop();
             broker.restart();
         }
-        assert_eq!(attempts(&broker, &[]), [] as [Value; 0]);
-        assert_eq!(attempts(&broker, &["--id", &job]), [] as [Value; 0]);
-        let listed = attempts(&broker, &["--id", &job, "--outcome", "cut_off"]);
+        let listed = attempts(&broker, &[]);
+        assert_eq!(attempts(&broker, &["--id", &job]), listed);
         let [run] = &listed[..] else { panic!("{listed:?}") };
         assert_eq!(json!([run["outcome"], run["topic"], run["attempt"]]), json!(["cut_off", "report", 1]));
         assert_eq!(attempts(&broker, &["--outcome", "cut_off"]), listed);
         assert_eq!(attempts(&broker, &["--outcome", "busy,failed"]), [] as [Value; 0]);
         let explanation = broker.run(&["explain", "q", &job, "--format", "json"]).text().to_owned();
-        assert!(explanation.contains("the worker stopped before the job") && !explanation.contains("cut_off"), "{explanation}");
+        assert!(explanation.contains("the worker stopped before the job") && explanation.contains("cut_off"), "{explanation}");
         let status = status(&broker, &job);
         assert_eq!(json!([status["state"], status["attempts"], status["error"]]), json!(["queued", 0, null]));
     }

@@ -8,7 +8,7 @@ use hqueue_tests::{Broker, PATIENCE, free_port, wait};
 use serde_json::{Value, json};
 
 const CUT_OFF: [&str; 2] = ["--outcome", "cut_off"];
-const EVERY_OUTCOME: [&str; 2] = ["--outcome", "delivered,failed,rejected,busy,cut_off"];
+const ANSWERED_OR_FAILED: [&str; 2] = ["--outcome", "delivered,failed,rejected,busy"];
 const QUICK: [(&str, &str); 2] = [("retry-min", "10ms"), ("retry-max", "20ms")];
 
 fn pushing_to(url: &str, options: &[(&str, &str)]) -> Broker {
@@ -26,13 +26,15 @@ fn unreachable_url() -> String {
     format!("http://127.0.0.1:{}/hook", free_port())
 }
 
-/// Returns the cause of each letter. Their error is always the same, because programs select letters by it.
+/// Returns what the error of each letter says about the cause.
 fn give_up(broker: &Broker) -> Vec<String> {
     broker.run(&["set_subscriber", "q", "s", "--give-up-after", "1s"]).text();
     broker.wait_for_no_lag("q", "s");
-    let letters = letters(broker, "q", "s");
-    assert!(letters.iter().all(|letter| letter["last_error"] == "it was not finished in time (--give-up-after)"), "{letters:?}");
-    letters.iter().map(|letter| text(&letter["trace"]).to_owned()).collect()
+    let cause = |letter: &Value| {
+        let cause = text(&letter["last_error"]).strip_prefix("it was not finished in time (--give-up-after); ");
+        cause.unwrap_or_else(|| panic!("{letter}")).to_owned()
+    };
+    letters(broker, "q", "s").iter().map(cause).collect()
 }
 
 fn cut_off_of(broker: &Broker, id: &str) -> Vec<Value> {
@@ -48,14 +50,15 @@ fn only_the_first_refused_connection_is_a_failure() {
     let broker = pushing_to(&unreachable_url(), &[]);
     let job = put(&broker, 0);
     wait("the outage is established", PATIENCE, || cut_off_of(&broker, &job).len() >= 5);
-    assert_eq!(summary(&attempts(&broker, &[])), json!([["failed", null, 1]]));
+    assert_eq!(summary(&attempts(&broker, &ANSWERED_OR_FAILED)), json!([["failed", null, 1]]));
+    assert_eq!(summary(&attempts(&broker, &["--limit", "1"])), json!([["cut_off", null, 1]]));
     assert_eq!(Http::new(&broker).get(&format!("queues/q/jobs/{job}?subscriber=s"))["attempts"], 1);
     let table = broker.run(&["attempts", "q", "s", "--topic", "t", "--outcome", "delivered,failed"]).text().to_owned();
     assert!(table.lines().next().unwrap().trim_end().ends_with("ERROR"), "{table}");
 }
 
 #[test]
-fn each_failed_try_to_connect_is_listed_on_request_and_costs_no_attempt() {
+fn each_failed_try_to_connect_is_listed_and_costs_no_attempt() {
     for ordering in ["partition", "key", "none"] {
         let broker = pushing_to(&unreachable_url(), &[("ordering", ordering), ("max-attempts", "1")]);
         for job in [put(&broker, 0), put(&broker, 1)] {
@@ -135,7 +138,7 @@ fn one_query_finds_every_unsuccessful_call() {
 }
 
 #[test]
-fn a_request_that_is_repeated_on_a_new_connection_is_listed_on_request() {
+fn a_request_that_is_repeated_on_a_new_connection_is_listed() {
     for format in ["raw", "json"] {
         // Only a reused connection is given this second try, and a stalled broker may have closed its idle one.
         let receiver =
@@ -147,11 +150,11 @@ fn a_request_that_is_repeated_on_a_new_connection_is_listed_on_request() {
         broker.wait_for_no_lag("q", "s");
         let requests = receiver.requests();
         let broken = requests.iter().skip(1).filter(|request| request.connection == 0).count();
-        let listed = attempts(&broker, &EVERY_OUTCOME);
+        let listed = attempts(&broker, &[]);
         assert_eq!(listed.len(), requests.len(), "{listed:?}");
         let was_repeated = |attempt: &Value| attempt["error"].as_str().is_some_and(|error| error.contains("was repeated"));
-        assert!(!attempts(&broker, &[]).iter().any(was_repeated));
-        let repeated = attempts(&broker, &[&EVERY_OUTCOME[..], &["--id", &requests[1].headers["webhook-id"]]].concat());
+        assert!(!attempts(&broker, &ANSWERED_OR_FAILED).iter().any(was_repeated));
+        let repeated = attempts(&broker, &["--id", &requests[1].headers["webhook-id"]]);
         let outcome = if repeated.iter().any(was_repeated) { "cut_off" } else { "failed" };
         assert_eq!(summary(&repeated), json!([json!(["delivered", 200, 1]), json!([outcome, null, 1])][..=broken]));
         assert!(repeated.iter().all(|attempt| attempt["topic"] == listed[0]["topic"] && attempt["topic"].is_string()));
@@ -161,6 +164,6 @@ fn a_request_that_is_repeated_on_a_new_connection_is_listed_on_request() {
 
         broker.stop();
         broker.restart();
-        wait("the list survives a restart", PATIENCE, || attempts(&broker, &EVERY_OUTCOME) == listed);
+        wait("the list survives a restart", PATIENCE, || attempts(&broker, &[]) == listed);
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct Attempts {
     subscriber: String,
     /// List only attempts with this outcome.
     ///
-    /// Can be repeated or comma-separated. By default, all outcomes but `cut_off` are listed.
+    /// Can be repeated or comma-separated. By default, all outcomes are listed.
     #[arg(long = "outcome", value_name = "OUTCOME", value_delimiter = ',', ignore_case = true)]
     #[arg(value_parser = PossibleValuesParser::new(["delivered", "failed", "rejected", "busy", "cut_off"]))]
     outcomes: Vec<String>,

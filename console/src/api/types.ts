@@ -1125,7 +1125,7 @@ export interface components {
             last_id: string;
             /** Format: int32 */
             messages: number;
-            /** @description `delivered`, `failed`, `rejected` or `busy`, or `cut_off`, which is listed only if the query names it. */
+            /** @description `delivered`, `failed`, `rejected`, `busy` or `cut_off` */
             outcome: string;
             /** Format: int32 */
             partition: number;
@@ -1213,7 +1213,7 @@ export interface components {
              */
             duration_ms?: number | null;
             endpoint: string;
-            /** @description `delivered`, `failed`, `rejected` or `busy` */
+            /** @description `delivered`, `failed`, `rejected`, `busy` or `cut_off` */
             outcome?: string | null;
             result: string;
             /**
@@ -4147,7 +4147,7 @@ export interface operations {
     list_attempts: {
         parameters: {
             query?: {
-                /** @description `delivered`, `failed`, `rejected` or `busy`, or `cut_off`, which is listed only if the query names it. */
+                /** @description `delivered`, `failed`, `rejected`, `busy` or `cut_off` */
                 outcome?: string[];
                 partition?: number;
                 /** @description A job id, a message id, or the `webhook-id` of a request. */

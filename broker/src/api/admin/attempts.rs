@@ -169,8 +169,7 @@ fn filter(queue: &Queue, query: &TAttemptQuery) -> Result<AttemptFilter, Refusal
     let listed: Vec<_> = query.outcomes.iter().flatten().map(outcome).collect::<Result<_, _>>()?;
     let outcomes = listed.iter().map(|(outcome, _)| *outcome).collect();
     let [has_busy, has_cut_off] = [false, true].map(|is_cut_off| listed.contains(&(AttemptOutcome::Busy, is_cut_off)));
-    // Programs expect the four outcomes of 0.1.5 unless they name the fifth.
-    let is_cut_off = (!(has_busy && has_cut_off)).then_some(has_cut_off);
+    let is_cut_off = (has_busy != has_cut_off).then_some(has_cut_off);
     let topic = query.topic.as_deref().map(listed_topic);
     let mut filter = AttemptFilter {
         outcomes,

@@ -21,7 +21,7 @@ routes! {
 #[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct AttemptQuery {
-    /// `delivered`, `failed`, `rejected` or `busy`, or `cut_off`, which is listed only if the query names it.
+    /// `delivered`, `failed`, `rejected`, `busy` or `cut_off`
     #[serde(default)]
     outcome: Vec<String>,
     partition: Option<i16>,

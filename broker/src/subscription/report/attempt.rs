@@ -103,7 +103,7 @@ pub struct Attempt {
     pub found: Option<IdPair>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<String>,
-    /// See `Call::is_cut_off`. The outcome is then `Busy`, because brokers up to 0.1.5 know no further variant.
+    /// See `Call::is_cut_off`. The outcome is then `Busy`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cut_off: bool,
     /// This is no call. It marks the point from which a broker has not searched its history, and so ends a page.
@@ -182,30 +182,16 @@ pub struct AttemptFilter {
     pub partition: Option<i16>,
     pub id: Option<IdPair>,
     pub batch_id: Option<String>,
-    /// A broker before 0.1.3 ignores it.
-    #[serde(default)]
     pub topic: Option<String>,
-    /// Leaves out the failures that were loaded from a shared store. Brokers up to 0.1.3 do not send it, and would list those twice.
-    #[serde(default = "is_older_broker")]
+    /// Always false, and never read. It is sent because a peer of 0.1.6 would otherwise leave out the failures from a shared store.
+    #[serde(skip_deserializing)]
     pub omits_copies: bool,
-    /// Only attempts that are listed after this one. Brokers up to 0.1.4 ignore it.
-    #[serde(default)]
+    /// Only attempts that are listed after this one.
     pub before: Option<AttemptCursor>,
-    /// Also searches the stored history. Brokers up to 0.1.4 do not send it.
-    #[serde(default)]
+    /// Also searches the stored history.
     pub reads_history: bool,
-    /// Of the busy calls, only those that were cut off, or only the others. Brokers up to 0.1.5 ignore it, and never ask for the former.
-    #[serde(default = "omits_cut_off")]
+    /// Of the busy calls, only those that were cut off, or only the others.
     pub is_cut_off: Option<bool>,
-}
-
-#[expect(clippy::unnecessary_wraps, reason = "it is the default of an optional field")]
-const fn omits_cut_off() -> Option<bool> {
-    Some(false)
-}
-
-const fn is_older_broker() -> bool {
-    true
 }
 
 impl AttemptFilter {

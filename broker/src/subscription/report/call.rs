@@ -198,16 +198,16 @@ impl Call {
     }
 
     /// Whether it got no answer and left its messages as they were: its worker has left while it was running, it was a further try to
-    /// connect to a webhook, or its reused connection broke. 0.1.5 did not list or count these, so they are listed only on request.
+    /// connect to a webhook, or its reused connection broke. Such a call is not an attempt.
     ///
-    /// It is stored as a busy call without an answer, which 0.1.5 can read and does not count either.
+    /// It is stored as a busy call without an answer.
     pub fn is_cut_off(&self) -> bool {
         self.is_busy() && matches!(self.result, CallResult::NoAnswer(_))
     }
 
-    /// Returns `None` unless `attempts` lists it by default.
+    /// Returns `None` unless `attempts` lists it.
     pub fn outcome_name(&self) -> Option<&'static str> {
-        self.details.as_ref().filter(|_| !self.is_cut_off()).map(|details| details.outcome.listed_name(false))
+        self.details.as_ref().map(|details| details.outcome.listed_name(self.is_cut_off()))
     }
 
     pub fn began(&self) -> Option<Moment> {

@@ -29,7 +29,7 @@ pub type SubscriberKey = (Uuid, Arc<str>);
 pub struct FailedCall {
     pub queue: Uuid,
     pub subscriber: String,
-    /// The field `created` of the subscriber's record. It is `None` if there was no record, or if an earlier release made the call.
+    /// The field `created` of the subscriber's record. A failure without it is listed for every subscriber of that name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subscriber_created: Option<i64>,
     pub attempt: Attempt,
@@ -196,8 +196,7 @@ impl Failures {
     /// Returns the newest matches first.
     pub(super) fn find(&self, key: &SubscriberKey, created: Option<i64>, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
         let state = self.state.lock();
-        let listed = state.newest_first(key, created).filter(|failure| failure.origin == Origin::Own || !filter.omits_copies);
-        let matches = listed.filter(|failure| filter.matches(&failure.call.attempt));
+        let matches = state.newest_first(key, created).filter(|failure| filter.matches(&failure.call.attempt));
         matches.take(limit).map(|failure| failure.attempt()).collect()
     }
 
