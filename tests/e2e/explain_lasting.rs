@@ -91,7 +91,7 @@ fn a_handle_of_another_queue_is_unknown() {
     let broker = Broker::start();
     broker.create("q", 1);
     broker.create("other", 1);
-    assert_eq!(answers(&broker, "other", &put_named(&broker)), json!(["unknown", "not_found", "cancelled", "unknown"]));
+    assert_eq!(answers(&broker, "other", &put_named(&broker)), json!(["unknown", "not_found", "unknown", "unknown"]));
 }
 
 #[test]

@@ -94,10 +94,9 @@ fn a_damaged_or_missing_table_stops_the_partition_until_a_seek() {
         }
         broker.restart();
         warning(&broker, "is stopped");
-        for event in ["record_damaged", "record_lost"] {
-            wait(event, PATIENCE, || broker.log().contains(&format!("event={event:?}")));
-        }
+        wait("the damage is logged", PATIENCE, || broker.log().contains(r#"event="record_damaged""#));
         broker.stop();
+        assert!(!broker.log().contains("record_lost"), "{}", broker.log());
         broker.restart();
         let advice = warning(&broker, "up to 31 finished");
         assert_eq!((broker.subscription("q", "s").state(), receiver.requests().len()), ("broken", 31));

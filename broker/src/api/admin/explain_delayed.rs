@@ -76,9 +76,8 @@ impl DelayedExplainer {
             Release::Cancelled => {
                 Ok(without_message("cancelled", "it is not pending and was not released: it was cancelled or replaced"))
             }
-            // Programs rely on this word for every put that is neither pending nor released. The outcome tells the two apart.
             Release::NotFound => Ok(without_message(
-                "cancelled",
+                "unknown",
                 "it is not pending, and no release or cancellation is recorded: it was cancelled or lost, or belongs to another queue",
             )),
             Release::MayBeGone => Ok(without_message("gone", "it was cancelled, or it was released and is no longer stored")),

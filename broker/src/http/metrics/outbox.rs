@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use hqueue_protocol::generated::TErrorCode;
 use prometheus_client::registry::Registry;
 
-use super::series::{Count, Level, Seconds};
+use super::series::{Count, Level, Seconds, label};
 use crate::api::{OutboxReports, RelayState};
 
 pub(super) fn outbox_metrics(registry: &mut Registry, outboxes: &OutboxReports) {
@@ -17,15 +17,15 @@ pub(super) fn outbox_metrics(registry: &mut Registry, outboxes: &OutboxReports) 
     let states = Level::default();
     for report in reports {
         let state = report.state();
-        states.get_or_create(&[("database", label(&report.database)), ("state", state.name().to_owned())]).set(1);
-        let labels = [("database", label(&report.database))];
+        states.get_or_create(&[("database", label(report.database.as_bytes())), ("state", state.name().to_owned())]).set(1);
+        let labels = [("database", label(report.database.as_bytes()))];
         active.get_or_create(&labels).inc_by(matches!(state, RelayState::Active(_)).into());
         relayed.get_or_create(&labels).inc_by(report.relayed.load(Relaxed));
     }
     let (waiting, oldest, blocked, failed) = (Level::default(), Seconds::default(), Level::default(), Level::default());
     for backlog in outboxes.backlogs() {
         let labels = [("database", backlog.database), ("queue", backlog.queue)];
-        let labels = labels.map(|(name, value)| (name, label(&value.unwrap_or_default())));
+        let labels = labels.map(|(name, value)| (name, label(value.unwrap_or_default().as_bytes())));
         waiting.get_or_create(&labels).set(backlog.waiting.unwrap_or(0));
         oldest.get_or_create(&labels).set(backlog.oldest_seconds.map_or(0.0, f64::from));
         failed.get_or_create(&labels).set(backlog.failed.unwrap_or(0));
@@ -51,9 +51,4 @@ const fn cause(code: i32) -> &'static str {
         TErrorCode::FORBIDDEN | TErrorCode::UNAUTHENTICATED => "forbidden",
         _ => "unavailable",
     }
-}
-
-/// Released versions show these characters as underscores, and queries may select by that.
-fn label(text: &str) -> String {
-    text.replace(['"', '\\'], "_")
 }

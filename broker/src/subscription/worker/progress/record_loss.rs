@@ -56,8 +56,6 @@ pub async fn stop(worker: &Arc<SubscriptionWorker>, reason: String) {
         event = "record_damaged",
         "the record of waiting messages is damaged, so delivery waits for a seek: {reason}"
     );
-    // Alerts that were written for 0.1.3 expect this event for damage too.
-    log_restart(context, partition, "it is damaged, and the repetition begins only after a seek");
     let count = count_between(&*context.store, partition, &context.filter(), first..MessageId::MAX, MAX_INSPECTED).await;
     if let Some(damage) = &mut worker.lock().progress.damage {
         damage.messages = count.ok().map(|count| count.messages);
