@@ -58,7 +58,7 @@ impl KnownEndpoints {
 
     /// Compares the endpoints with those in a record's head. Returns true if the record has missed a change that ends waits.
     ///
-    /// A head from before 0.1.5 has no list, and is assumed to have known the current endpoints.
+    /// A head without the list is assumed to have known the current endpoints.
     pub fn open(&mut self, stored: Option<&[EndpointId]>) -> bool {
         let stored = stored.unwrap_or(&self.current.0);
         let has_new = self.current.0.iter().any(|id| !stored.contains(id));

@@ -43,7 +43,6 @@ pub struct Start {
 
 /// What has happened. `wall_ms` is always the time since 1970.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Event<'a> {
     /// Time has passed. Everything but the bodies may now take this much memory.
     Tick {
@@ -212,7 +211,6 @@ pub enum Event<'a> {
 
 /// What the caller could do now. `can_read` means that the partition may have unread messages.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Demand<'a> {
     /// Complete the [bid](crate::Delivery::bid), by reading new messages and finding out the tasks of ready lanes. This gives
     /// [`Action::Read`] or [`Action::Reload`] until it is done.
@@ -244,7 +242,6 @@ pub enum Demand<'a> {
 
 /// A reason to make a [`Demand`].
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Need {
     Call {
         can_read: bool,
@@ -267,7 +264,6 @@ pub enum Need {
 }
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Action {
     /// Read up to this many new messages.
     Read(u32),
@@ -298,7 +294,6 @@ pub enum Action {
 
 /// What a scan has shown to be wrong with the record, which the caller has to report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Losses {
     /// The rows of a scan are unusable.
     pub damage: Option<Damaged>,

@@ -1,7 +1,6 @@
 //! The phases of the state machine. The crate's header draws them.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Phase {
     /// Nothing is read or sent until the head of the record with this token has been read. A change that arrives meanwhile is kept.
     Opening { token: u64, change: Option<Change> },
@@ -19,7 +18,6 @@ pub enum Phase {
 
 /// What a new filter, a new ordering or a replay requires. The second includes the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Change {
     /// Read again what nothing has happened to yet.
     Rewind,

@@ -37,7 +37,6 @@ pub struct ShareOffer {
 
 /// Whether a partition that has been picked makes the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Decision {
     /// It has no grant if it has no offer for this endpoint.
     Call(Option<Grant>),

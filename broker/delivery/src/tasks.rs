@@ -23,7 +23,6 @@ pub struct Topic {
 
 /// What a task replaces of its subscriber's options. `TTask` in the IDL describes the fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TaskPolicy {
     pub attempts: Option<u32>,
     pub retry_min: Option<Duration>,
@@ -38,7 +37,6 @@ pub type TaskList = BTreeMap<TopicId, TaskPolicy>;
 
 /// The topics that a subscriber can be sent at the moment.
 #[derive(Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Roster {
     pub paused: BTreeSet<TopicId>,
     /// The tasks of all workers together. It is `None` if some endpoint takes every topic.
@@ -49,7 +47,6 @@ pub struct Roster {
 
 /// Why the messages of a topic are not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Unserved {
     Paused,
     NoWorker,
@@ -57,7 +54,6 @@ pub enum Unserved {
 
 /// The endpoint that a call is for.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Recipient<'a> {
     /// `None` if it takes every topic.
     pub tasks: Option<&'a TaskList>,
@@ -71,7 +67,6 @@ pub struct Recipient<'a> {
 
 /// What the calls of a subscriber are divided among.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Share {
     /// `None` for a subscriber without tasks.
     pub task: Option<TopicId>,
@@ -81,7 +76,6 @@ pub struct Share {
 
 /// A partition's permission to make the next call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Grant {
     pub share: Share,
     /// How many partitions have work.
@@ -90,7 +84,6 @@ pub struct Grant {
 
 /// The endpoints that a partition has work for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Wanted {
     #[default]
     Any,
@@ -100,7 +93,6 @@ pub enum Wanted {
 
 /// Why a task's policy has finished a job without running it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Stale {
     Expired,
     /// A later occurrence of its schedule is waiting.

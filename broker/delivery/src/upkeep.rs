@@ -14,7 +14,6 @@ use crate::record::{self, Extent, HeadContext, KeyPage, Occasion, Query, RecordW
 
 /// Which rows of the record to load.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Rows<'a> {
     /// Those that delivery needs, with the lookups first.
     Needed,

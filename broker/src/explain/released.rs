@@ -1,7 +1,7 @@
 //! Finds out what has become of a delayed put.
 //!
 //! The history of releases names a few ids, among which the message is recognized by its `hq-delayed` header. Only a put that the
-//! history lacks needs a search of the partition, for example one that was released just before a crash or by an older broker.
+//! history lacks needs a search of the partition, for example one that was released just before a crash.
 
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResumeVia {
     Record,
-    /// An older broker makes the call without changing the record.
+    /// The call may come without a change of the record.
     Call,
 }
 

@@ -241,7 +241,7 @@ impl Subscription {
     #[must_use]
     pub fn evidence(&self) -> Evidence {
         // In this order, the counts have the dead letters of every settled partition.
-        let settled_partitions = Some(self.settled_partitions());
+        let settled_partitions = self.settled_partitions();
         let mut evidence = self.group().evidence();
         evidence.settled_partitions = settled_partitions;
         evidence

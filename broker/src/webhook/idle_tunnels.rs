@@ -50,7 +50,7 @@ impl IdleTunnels {
 }
 
 impl IdleTunnel {
-    /// Protects the tunnel from later releases. Returns false if it has been released already.
+    /// Keeps the tunnel from being released. Returns false if it has been released already.
     pub fn claim(self) -> bool {
         self.all.0.lock().drivers.remove(&self.id).is_some()
     }

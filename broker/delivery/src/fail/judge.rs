@@ -24,7 +24,6 @@ pub struct AttemptLimit {
 
 /// What has gone wrong in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FailureCause {
     /// The handler has returned an error, or has exceeded its run time.
     HandlerError,
@@ -38,7 +37,6 @@ pub enum FailureCause {
 
 /// The reasons to blame a message, within its subscriber or its task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Grounds {
     pub has_evidence: bool,
     pub has_place: bool,
@@ -46,7 +44,6 @@ pub struct Grounds {
 
 /// Where a failure comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FailureOrigin {
     Call,
     /// A call whose push has said that a failure is not final, although no further attempt is left.
@@ -61,7 +58,6 @@ pub enum FailureOrigin {
 }
 
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct FailureFacts {
     pub origin: FailureOrigin,
     pub cause: FailureCause,
@@ -78,7 +74,6 @@ pub struct FailureFacts {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Verdict {
     /// It is an attempt, and more are left.
     Counted,

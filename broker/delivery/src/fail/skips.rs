@@ -36,7 +36,6 @@ pub struct SweepLimits {
 
 /// The result of a [`Demand::Sweep`](crate::Demand::Sweep).
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Swept {
     /// It has condemned or ended a job.
     pub has_condemned: bool,

@@ -32,7 +32,7 @@ pub struct Rules {
     /// The ordering by which the lanes of this generation were formed.
     pub ordering: Ordering,
     pub sorting: Sorting,
-    /// Some lane has been of a kind that 0.1.3 does not know, or has waited for a topic.
+    /// Some lane has been parallel, named or detached, or has waited for a topic.
     pub has_parallel: bool,
     /// The most calls of a parallel key.
     pub limit: u32,
@@ -70,8 +70,8 @@ impl Rules {
 }
 
 impl Class {
-    /// Classes 0 to 22 are *clean*: ready, and without a failure. Releases up to 0.1.4 stored the size of the backlog in them. Four are
-    /// in use now, and a lane moves to one of those when it is loaded.
+    /// Classes 0 to 22 are *clean*: ready, and without a failure. A stored lane may be in any of them, by the size of its
+    /// backlog. It moves to one of the four below when it is loaded.
     ///
     /// This one has the keys with a single message, and all clean lanes of the other orderings.
     pub const FIRST: Self = Self(0);
@@ -80,7 +80,7 @@ impl Class {
     /// Its key has had a turn, and waits in the line for an even or an odd round.
     pub const EVEN: Self = Self(4);
     pub const ODD: Self = Self(3);
-    /// Only in the record: ready, but waiting for a topic or behind many other lanes of its group. To 0.1.3, it is a clean class.
+    /// Only in the record: ready, but waiting for a topic or behind many other lanes of its group.
     pub const PARKED: Self = Self(23);
     /// Ready, after an unsuccessful call that another message has led. A task's job is also here instead of in `FAILED` if it
     /// holds up others.

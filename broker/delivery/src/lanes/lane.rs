@@ -18,7 +18,7 @@ use crate::tasks::{Roster, Topic, TopicId};
 pub const LANE_BYTES: usize = size_of::<Lane>() + 192;
 /// Longer keys are truncated, since they are kept only for display.
 const MAX_KEY_BYTES: usize = 256;
-/// The generation of a lane of unsorted messages. It is never the current one, so any release regroups such a lane after a restart.
+/// The generation of a lane of unsorted messages. It is never the current one, so such a lane is regrouped after a restart.
 const UNSORTED: u32 = u32::MAX;
 /// A lane's own row has up to this many runs. So a short backlog is loaded with its lane, and no piece is smaller than that.
 pub const INLINE_RUNS: usize = 16;

@@ -12,7 +12,6 @@ use hqueue_protocol::stored::{NAME_HEADER, StoredMessage};
 
 /// The options that let messages of one lane run in parallel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Parallelism {
     /// The most calls of one key.
     pub per_key: u32,

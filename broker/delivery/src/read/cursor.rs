@@ -295,7 +295,7 @@ impl Cursor {
         self.restored.take_if(|restored| restored.end() <= self.end.id);
     }
 
-    /// Passes messages that an earlier release has finished, or has given up on.
+    /// Passes messages that the progress in the checkpoint node calls finished or dead.
     fn skip(&mut self, run: Run, fate: Fate, intake: &mut Intake<'_>) {
         intake.lanes.touch(self.mark());
         if fate == Fate::Dead {

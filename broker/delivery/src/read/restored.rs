@@ -1,4 +1,4 @@
-//! Progress in the form of release 0.1.2 and earlier, which kept it in the checkpoint node. Reading skips what it calls finished.
+//! Progress that is stored in the checkpoint node instead of a record. This form is only read. Messages that it calls finished are skipped.
 
 use hqueue_metadata::Progress;
 use hqueue_protocol::id::MessageId;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! lane     class  order  place  count  epoch  generation  round  sent  kind  paged_to  first run  runs  setback  [role [topic]]
-//! round    0 to 2 = none, and otherwise only its parity counts. Releases up to 0.1.4 store the logarithm of the backlog here.
+//! round    0 to 2 = none, and otherwise only its parity counts. A stored row may have the logarithm of its backlog here.
 //! kind     0 = loose | 1 = partition | 2 = key, length, bytes
 //! runs     their number, then for each: ids since the previous run, ids since its start, messages since the previous run, count
 //! setback  0 | 1, flags, deferred_to, suspect_to, dead_to, until, wake, attempts, failures, since, uncounted, deferrals, woken,
@@ -12,10 +12,9 @@
 //! piece    runs
 //! ```
 //!
-//! The role refines the kind, and with one, an empty key means none. 0.1.3 ignores the role and the topic, and can still regroup the lane.
-//! 0.1.4 ignores the number of ids, which is left out if it is what that release assumes.
+//! The role refines the kind, and with one, an empty key means none. The number of ids is left out if it equals `assumed_topic_to`.
 //!
-//! The upper bits of the flags say when the lane's last wait ended. A lane without a setback gets an empty one for that. 0.1.3 ignores both.
+//! The upper bits of the flags say when the lane's last wait ended. A lane without a setback gets an empty one for that.
 
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -183,10 +182,10 @@ pub fn decode_lane(value: &[u8], timeline: Timeline) -> Option<(Lane, u64)> {
     is_whole.then_some((lane, epoch))
 }
 
-/// How far a lane's topic reaches in a row of 0.1.4.
+/// How far a lane's topic reaches if its row does not say.
 fn assumed_topic_to(lane: &Lane) -> Ordinal {
     match lane.kind {
-        // That release can have advanced the lane without changing its topic.
+        // Such a row may have been advanced without a change of its topic.
         Kind::Parallel if lane.key.is_some() => 0,
         Kind::Parallel | Kind::Loose | Kind::Detached => lane.backlog.end(),
         Kind::Key | Kind::Named | Kind::Partition => lane.first() + 1,

@@ -28,7 +28,7 @@ pub struct Head {
     /// The fingerprint of the filter, and the name of the ordering.
     pub filter: u64,
     pub ordering: String,
-    /// Set if the ordering is by key, with parallel lanes. `ordering` then says `none`, which makes 0.1.3 regroup them.
+    /// Set if the ordering is by key, with parallel lanes. `ordering` then says `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parallel: Option<Sorting>,
     pub naming: Naming,
@@ -49,7 +49,7 @@ pub struct Head {
     /// The time of the latest `resume` that the lanes have followed, or 0.
     #[serde(default)]
     pub last_resume: i64,
-    /// The endpoints whose return ends no wait. Releases before 0.1.5 neither write nor read this.
+    /// The endpoints whose return ends no wait. A stored head may lack the list.
     pub endpoints: Option<Vec<EndpointId>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
@@ -74,10 +74,10 @@ pub struct Damaged(pub &'static str);
 
 impl Head {
     pub const FORMAT: u32 = 1;
-    /// The same with a replay. A release that ignored that field would skip messages.
+    /// The same with a replay.
     pub const REPLAY_FORMAT: u32 = 2;
 
-    /// Returns `None` for the format of a later release.
+    /// Returns `None` for an unknown format.
     pub fn decode(value: &[u8]) -> Result<Option<Self>, Damaged> {
         #[derive(Deserialize)]
         struct Version {

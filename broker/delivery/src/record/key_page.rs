@@ -11,7 +11,6 @@ const PAGE_LANES: usize = 512;
 
 /// Some lanes of a key. The first page has the one with its backlog, and each page names the next.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct KeyPage<'a> {
     key: &'a [u8],
     /// The first side lane, and the id from which detached messages were still in the backlog at the first page.

@@ -10,7 +10,6 @@ use crate::tasks::{Topic, TopicId};
 
 /// Which of the selected jobs a census lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Listing {
     /// Those that it cannot count by task without their bodies.
     Uncounted,

@@ -23,7 +23,6 @@ const MAX_UNCOUNTED_WAIT: Duration = Duration::from_secs(60);
 
 /// Identifies one attempt of a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Retry {
     /// The id of the job's letter in the dead-letter queue, which changes after each attempt.
     pub letter: MessageId,
@@ -34,7 +33,6 @@ pub struct Retry {
 }
 
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RetryOffer {
     pub id: MessageId,
     pub retry: Retry,
@@ -43,7 +41,6 @@ pub struct RetryOffer {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RetryProgress {
     /// The offer was not taken or has been dropped, and has to be made again with its message.
     Absent,

@@ -26,7 +26,6 @@ use crate::tasks::{TopicId, Unserved};
 
 /// Where one message stands.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct MessageReport {
     pub is_finished: bool,
     /// The lanes in memory cannot tell whether it is finished.
@@ -47,7 +46,6 @@ pub struct MessageReport {
 
 /// The unfinished messages in a page of a key's lanes.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct KeyBacklog<'a> {
     pub messages: u64,
     /// How many waits a `resume` would end.

@@ -43,7 +43,7 @@ pub struct Obstacle {
     pub cause: Option<Box<str>>,
 }
 
-/// The key to show for a lane. In a record of 0.1.3, each invented key has a lane too.
+/// The key to show for a lane. A stored record may also have a lane for each invented key.
 pub(super) fn listed_key(lane: &Lane) -> Option<&[u8]> {
     lane.key().filter(|key| !is_invented(key))
 }

@@ -9,7 +9,6 @@ use crate::phase::Phase;
 use crate::record::Token;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Report {
     pub phase: Phase,
     /// The checkpoint to store. `began` and `version` are not set.

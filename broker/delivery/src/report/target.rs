@@ -13,7 +13,6 @@ use crate::record::KeyPage;
 
 /// The messages that a command applies to.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Target<'a> {
     Message(MessageId),
     Key(&'a [u8]),
@@ -21,7 +20,6 @@ pub enum Target<'a> {
 
 /// What [`Event::Interrupt`](crate::Event::Interrupt) would find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Whereabouts {
     Finished,
     /// The event condemns it.
@@ -36,7 +34,6 @@ pub enum Whereabouts {
 
 /// A message of a [`Target`] that is in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Running {
     pub call: CallId,
     /// How many unfinished messages precede it in the call.

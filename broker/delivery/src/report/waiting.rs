@@ -26,7 +26,6 @@ pub struct Blockage {
 
 /// What holds up the messages of a partition.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Obstacles {
     /// The oldest obstacle, followed by the oldest of those that have failed.
     pub oldest: Vec<Obstacle>,

@@ -14,7 +14,6 @@ use crate::tasks::TopicId;
 
 /// The messages that are neither ready nor running are waiting. Times are milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Workload {
     pub ready: u64,
     pub running: u64,
@@ -33,7 +32,6 @@ pub struct Workload {
 
 /// The jobs that are known to be of one task. A lane knows only the task of its first jobs, and absent lanes that wait are left out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TaskLoad {
     pub ready: u64,
     pub running: u64,

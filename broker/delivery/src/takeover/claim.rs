@@ -16,7 +16,6 @@ use crate::phase::Phase;
 use crate::record::Query;
 
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum TakeoverClaim<'a> {
     /// A worker has named a run of these messages. `attempt` and `epoch` are those of their push, or 0 and `None` if it has not said.
     Running { ids: &'a [MessageId], attempt: u32, epoch: Option<Epoch>, has_ended: bool },
@@ -26,7 +25,6 @@ pub enum TakeoverClaim<'a> {
 
 /// There is one claim at a time. Nothing is sent while it is open, and the caller must evict no lane except at an `Action::Again`.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum ClaimEvent<'a> {
     Opened(TakeoverClaim<'a>),
     /// The result of `Action::Fetch`, which is `None` if the log does not have the message.

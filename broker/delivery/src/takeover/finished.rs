@@ -16,7 +16,6 @@ pub struct IdRun(pub(super) Range<Ordinal>);
 
 /// What shows that a result is still valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Proof {
     /// A worker reports it.
     Epoch(Epoch),
@@ -25,7 +24,6 @@ pub enum Proof {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum End {
     Reply(Reply),
     /// The handler of a worker with these tasks has failed, and nobody has judged whether that counts as an attempt.
@@ -34,7 +32,6 @@ pub enum End {
 
 /// Messages that were consumed, or one call that has ended in another way.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Finished {
     pub proof: Proof,
     pub end: End,
@@ -53,7 +50,6 @@ pub struct Finished {
 
 /// A result that a claim has applied, as if it were the reply to a call.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Applied {
     pub first: MessageId,
     /// The earlier attempts of that message.
@@ -65,7 +61,6 @@ pub struct Applied {
 
 /// A dead letter that a reported failure has made. It counts toward the limits of an outage, like that of a call.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ReportedLetter {
     /// Nothing shows that its subscriber was working.
     pub counts_for_subscriber: bool,

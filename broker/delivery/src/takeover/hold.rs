@@ -36,7 +36,6 @@ const MAX_FAILING_TIME: Duration = Duration::from_secs(60);
 const MAX_AHEAD: usize = 256;
 
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum HoldEvent<'a> {
     /// Whether any consumer of the subscription is a worker.
     HasWorkers(bool),
@@ -68,7 +67,6 @@ pub enum HoldEvent<'a> {
 
 /// What the caller has to do before messages can be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Recovery {
     WaitUntil(Instant),
     /// Claim the results that workers have reported. Then claim their running jobs, and those of these jobs whose workers are absent.

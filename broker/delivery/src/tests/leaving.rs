@@ -59,7 +59,7 @@ fn a_replay_keeps_earlier_waits_also_if_a_crash_interrupts_it() {
     }
 }
 
-/// The stored form of a replay, which later releases have to read.
+/// The stored form of a replay, which has to stay readable.
 #[test]
 fn a_head_of_format_2_continues_its_replay() {
     let mut fixture = Fixture::new(Ordering::Key, 10, 10);

@@ -191,26 +191,6 @@ fn failing_jobs_do_not_fill_the_memory_while_the_record_is_unwritable() {
     assert!(model.most_memory < 2 * model.memory && model.sent_calls == 3000, "{}", model.most_memory);
 }
 
-/// 0.1.3 knows neither the field `parallel` nor its lanes, and has to regroup them.
-#[test]
-fn a_record_whose_parallel_lanes_are_not_understood_repeats_nothing() {
-    let mut model = with_waiting_jobs(4);
-    model.declines = Box::new(|_| None);
-    model.put([1; 100]);
-    model.run(3000);
-    model.restart();
-    let row = model.disk.rows.get_mut(&head_key(model.delivery.report().token.unwrap())).unwrap();
-    let mut head: serde_json::Map<_, _> = serde_json::from_slice(row).unwrap();
-    assert!(head.remove("parallel").is_some() && head["format"] == 1 && head["ordering"] == "none");
-    *row = serde_json::to_vec(&head).unwrap().into();
-    model.disk.parallelism = Parallelism::NONE;
-    model.allow_commands();
-    model.restart();
-    assert_eq!(model.delivery.report().phase, Phase::Regrouping);
-    model.drain();
-    assert!(model.log.iter().all(|message| message.consumed.len() == 1));
-}
-
 #[test]
 fn a_key_whose_calls_hang_leaves_the_extra_connections_to_the_others() {
     let mut model = model(u32::MAX);

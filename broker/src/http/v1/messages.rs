@@ -127,7 +127,7 @@ async fn browse_messages(client: Client, Path(path): Path<QueuePath>, Query(quer
     Ok(Json(MessagePage { messages, job_ids, cursor, more, tail_cursor, warnings }).into_response())
 }
 
-/// A page lists these beside its messages. Programs store listed messages again, and 0.1.4 refuses one with an unknown field.
+/// A page lists these beside its messages. A listed message can be put again as it is, so it has no such field.
 pub(super) fn job_id(message: &TMessage) -> String {
     let id = message.id.as_ref().and_then(|id| read_id(id).ok()).unwrap_or(MessageId::MIN);
     let stamp = message.headers.as_ref().and_then(|headers| headers.get(HEADER));

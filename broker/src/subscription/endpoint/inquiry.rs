@@ -134,8 +134,7 @@ impl Inquiry {
             }
             answers.push((broker, answer.ok().flatten()));
         }
-        let settled =
-            answers.iter().filter_map(|(_, answer)| answer.as_ref()).map(|answer| answer.settled_partitions.unwrap_or(u32::MAX));
+        let settled = answers.iter().filter_map(|(_, answer)| answer.as_ref()).map(|answer| answer.settled_partitions);
         let is_complete = settled.fold(0, u32::saturating_add) >= self.owners.partitions_elsewhere(queue, name);
         self.group.learn(&answers, is_complete, asked);
     }

@@ -108,8 +108,7 @@ pub(super) fn node_name(reporter: &Reporter, endpoint: &Endpoint) -> String {
 
 /// All attachments of a process go by the id of the main one.
 ///
-/// A 0.1.4 broker names each by its own id, and would take the main id for another process. A task's own slots therefore appear as
-/// another subscriber, which makes them a rival of that broker's nodes under the rule that both versions apply.
+/// A task's own slots appear as another subscriber, so that [`are_rivals`] pairs them with the main worker.
 fn subscriber_and_worker(subscriber: &str, worker: Option<&Worker>) -> String {
     let suffix = if worker.is_some_and(Worker::has_own_slots) { OWN_SLOTS } else { "" };
     let main_id = worker.map_or(0, |worker| worker.main_id);

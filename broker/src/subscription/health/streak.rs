@@ -36,10 +36,9 @@ pub struct Evidence {
     charged: u32,
     dead: u32,
     claims: u32,
-    /// For how many partitions these counts are complete. Brokers up to 0.1.5 do not say.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub settled_partitions: Option<u32>,
-    /// Sorted by task. Brokers up to 0.1.4 neither send nor read this.
+    /// For how many partitions these counts are complete. It is 0 in the evidence of a task.
+    pub settled_partitions: u32,
+    /// Sorted by task.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) tasks: Vec<TaskEvidence>,
 }
@@ -236,7 +235,7 @@ impl FailureStreak {
             charged: self.charged_here(),
             dead: total(self.dead.values().copied()),
             claims: self.claims,
-            settled_partitions: None,
+            settled_partitions: 0,
             tasks: Vec::new(),
         }
     }

@@ -42,7 +42,6 @@ pub struct WebhookForwarder {
 
 /// The first message that a webhook did not accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NotForwarded {
     /// How many messages before it were accepted.
     pub accepted: usize,
@@ -72,7 +71,6 @@ impl WebhookForwarder {
     }
 
     /// A forwarder for the test messages of `hqueue check`. `headers` has one `Name: value` per line.
-    #[doc(hidden)]
     pub fn for_check(
         url: WebhookUrl,
         secrets: Vec<SigningSecret>,
@@ -85,7 +83,6 @@ impl WebhookForwarder {
     }
 
     /// Posts test messages, and returns the last HTTP status and the error.
-    #[doc(hidden)]
     pub async fn check(&self, messages: StoredSlice) -> (Option<u16>, Option<String>) {
         let (outcome, _, exchange) = self.send(messages, 1).await;
         outcome.error().map_or((exchange.success_status, None), |error| (exchange.error_status, Some(error.to_owned())))

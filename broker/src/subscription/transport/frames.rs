@@ -82,7 +82,7 @@ pub struct NamedJob {
     pub attempt: u32,
     /// The [id](super::Worker::id) of the worker that has named it.
     pub worker: u64,
-    /// As in its push. Redelivered messages have none, and SDKs up to 0.1.5 do not say.
+    /// As in its push. Redelivered messages have none, and a worker may leave it out.
     pub epoch: Option<Epoch>,
     /// The worker has said that the run was over when it named it. The result may still be on its way.
     pub was_over: bool,

@@ -35,7 +35,7 @@ pub struct Worker {
     pub tasks: Option<Arc<TaskList>>,
     /// Sorted.
     pub task_names: Vec<Arc<Topic>>,
-    /// Replaces the `connections` of its registration, which is stored and so cannot exceed what older brokers read.
+    /// Replaces the `connections` of its registration, which is at most 256.
     pub slots: Option<u32>,
     timeout: Mutex<Duration>,
     is_silent: AtomicBool,

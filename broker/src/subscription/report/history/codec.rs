@@ -1,7 +1,7 @@
 //! The value of a row: a `Value` in the wire format of `postcard`.
 //!
-//! The order of the fields and variants below is part of the stored format. A row that cannot be decoded is ignored, so a later
-//! release can add a variant to `Value`. Numbers take fewer bytes when they are small, so most are differences.
+//! The order of the fields and variants below is part of the stored format. A row that cannot be decoded is ignored, so
+//! `Value` can get further variants. Numbers take fewer bytes when they are small, so most are differences.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,23 +51,15 @@ struct Entry<'a> {
 #[derive(Serialize, Deserialize)]
 enum Event<'a> {
     Call(#[serde(borrow)] StoredCall<'a>),
-    Buried {
-        attempts: u32,
-        error: &'a str,
-    },
+    Buried { attempts: u32, error: &'a str },
     SkippedBySeek,
     SkippedByHand,
     SkippedByFilter,
     SkippedAsExpired,
     SkippedAsMissed,
     Committed,
-    Filter {
-        topics: Cow<'a, [Vec<u8>]>,
-        prefixes: Cow<'a, BTreeSet<Vec<u8>>>,
-        headers: Cow<'a, BTreeMap<String, Vec<u8>>>,
-    },
+    Filter { topics: Cow<'a, [Vec<u8>]>, prefixes: Cow<'a, BTreeSet<Vec<u8>>>, headers: Cow<'a, BTreeMap<String, Vec<u8>>> },
     SkippedInCall,
-    /// A row with this event has no other kind, because 0.1.5 ignores the whole row.
     Cancelled,
 }
 

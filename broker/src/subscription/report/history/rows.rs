@@ -30,9 +30,8 @@ struct Piece<'a> {
 }
 
 impl Piece<'_> {
-    fn row(&self) -> (i16, SubscriberId, Place, bool) {
-        let is_cancellation = matches!(self.noted.entry.what, What::Skipped { by: Mover::Cancel, .. });
-        (self.noted.partition, self.noted.subscriber, self.place, is_cancellation)
+    fn row(&self) -> (i16, SubscriberId, Place) {
+        (self.noted.partition, self.noted.subscriber, self.place)
     }
 }
 

@@ -210,7 +210,7 @@ impl<'a> Keeper<'a> {
                 reconcile_with_log(worker, &mut state);
             }
             if losses.is_record_missing {
-                record_loss::report_restart(context, worker.partition(), "it was deleted, or a later release has written it");
+                record_loss::report_restart(context, worker.partition(), "it was deleted, or has an unknown format");
             }
             losses.damage.map_or(Ok(()), Err)
         };
