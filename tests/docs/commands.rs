@@ -7,9 +7,13 @@ use crate::blocks::{Step, What, is_as_said, steps};
 use crate::document::Document;
 use crate::session::Session;
 
+/// `HQUEUE_TEST_PAGE` selects one page, such as `docs/jobs.md`.
 #[test]
 fn every_command_of_the_documents_does_as_they_say() {
-    let documents: Vec<Document> = Document::all().into_iter().filter(Document::is_run_here).collect();
+    let documents: Vec<Document> = match std::env::var("HQUEUE_TEST_PAGE") {
+        Ok(page) => vec![Document::read(&page)],
+        Err(_) => Document::all().into_iter().filter(Document::is_run_here).collect(),
+    };
     let run = |document: &Document| catch_unwind(AssertUnwindSafe(|| follow_alone(document))).is_err();
     let failed: Vec<&str> = std::thread::scope(|scope| {
         // Two at a time: each has a broker, and starts many programs.
