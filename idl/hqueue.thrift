@@ -91,7 +91,7 @@ enum TErrorCode {
   EXISTS = 3,
   /**
    * The request does not fit the current state. For example, the queue is disabled, `drop` needs it disabled, `skip` finds no
-   * blocking message, or a broker is too old.
+   * blocking message, or not every broker is upgraded yet.
    * Retry: no. Change the state that the message names, for example with `hqueue enable` or `hqueue disable`.
    */
   WRONG_STATE = 4,
@@ -146,11 +146,6 @@ enum TErrorReason {
    * for a name also gets it if partitions were added meanwhile, and in rare cases so does an idempotent put. It has then changed nothing.
    */
   EARLIER_FAILED = 3,
-  /**
-   * WRONG_STATE: The partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored. Upgrade it, or
-   * send a plain put.
-   */
-  OWNER_TOO_OLD = 4,
   /**
    * OFFLINE, BUSY or FAILED: This put or cancellation has certainly had no effect, so it is safe to repeat. An earlier try may have
    * had one.
@@ -212,7 +207,7 @@ struct TPublishRequest {
   10: optional bool lookupOnly,
   /**
    * In publishMany, the request waits for and fails with only the call's earlier requests that have this flag, its partition and its key.
-   * Without a key it waits for none. Delayed and idempotent requests can then share a write. Ignored by brokers up to 0.1.3.
+   * Without a key it waits for none. Delayed and idempotent requests can then share a write.
    */
   11: optional bool orderedByKey
   // Field 12 is taken: brokers tell each other in it by which partition count they chose partitionID.
@@ -400,7 +395,7 @@ struct TRegistration {
   12: optional string queueID,
   /**
    * The options of a new subscriber, as in TSubscriberSpec. If the subscriber exists they are only validated, and a difference from the
-   * stored ones is a warning in the reply and in the status. Ignored by brokers before 0.1.2.
+   * stored ones is a warning in the reply and in the status.
    */
   13: optional map<string, string> options,
   /**
@@ -414,23 +409,23 @@ struct TRegistration {
   16: optional TFilter filter,
   /**
    * The consumer runs tasks, so a new subscriber defaults to give-up-after=ttl and, with ordering=key, to keyless=parallel. `options`
-   * overrides both. Ignored without a warning if the subscriber exists, and by brokers up to 0.1.3.
+   * overrides both. Ignored without a warning if the subscriber exists.
    */
   17: optional bool runsTasks,
   /**
    * The worker gets only the jobs of these tasks, of which there may be up to 10,000. It runs a push's messages one by one, and stops at
-   * the first failure. Absent, or empty without runsTasks: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
+   * the first failure. Absent, or empty without runsTasks: it gets every message. Requires workerID.
    */
   18: optional list<TTask> tasks,
-  /** The worker's recent results, so that those jobs do not run again. Requires workerID. Ignored by brokers up to 0.1.4. */
+  /** The worker's recent results, so that those jobs do not run again. Requires workerID. */
   19: optional list<TFinishedJobs> finished,
   /**
    * Marks an additional attachment of a process, which gives a task slots of its own. It is the workerID of the process's main attachment,
-   * even if that does not attach. Empty means absent. Requires workerID. Ignored by brokers up to 0.1.4.
+   * even if that does not attach. Empty means absent. Requires workerID.
    */
   20: optional string mainWorkerID,
   /**
-   * A worker's number of slots, if it is above 256. The limit is 10,000. `connections` is then 256, which brokers up to 0.1.4 use instead.
+   * A worker's number of slots, if it is above 256. The limit is 10,000. `connections` is then 256.
    * Requires workerID.
    */
   21: optional i32 slots
@@ -464,7 +459,7 @@ struct TIdentity {
   1: string clusterID,
   /** The name of the broker that answered. */
   2: string broker,
-  /** The createdMs of the queue, if it exists. Use it to compare with a broker that is too old for `identify`. */
+  /** The createdMs of the queue, if it exists. */
   3: optional i64 queueCreatedMs
 }
 
@@ -508,7 +503,7 @@ struct TPush {
   8: optional i64 epoch,
   /**
    * One of the messages may have run before: it has failed, its result was lost with a worker or a broker, or a command repeats it.
-   * It can be true for a first run. Only workers get this field, and not from brokers up to 0.1.4.
+   * It can be true for a first run. Only workers get this field.
    */
   9: optional bool mayHaveRun
 }
@@ -537,14 +532,14 @@ struct TPushResult {
   /**
    * The worker keeps this many messages after the consumed ones, and gives back the rest, which it has not started.
    * Above 0, the push now consists of the kept messages alone, and needs another result. 0 with FAILED and a reason means that the last
-   * consumed job has failed, but gets no retry or dead letter. Otherwise `failure` is ignored, as it always is by brokers up to 0.1.4.
+   * consumed job has failed, but gets no retry or dead letter. Otherwise `failure` is ignored.
    */
   6: optional i32 kept,
   /** With FAILED or REJECTED: a stack trace, for the list of attempts. The broker keeps the first and the last 2,048 bytes. */
   7: optional string trace,
   /**
    * The jobs of this push up to and including this one have all succeeded. Only a worker of the subscriber `celery` has to say so: for any
-   * other subscriber, a consumed job has succeeded. Ignored by brokers up to 0.1.4.
+   * other subscriber, a consumed job has succeeded.
    */
   8: optional TMessageID succeededTo
 }
@@ -753,7 +748,7 @@ service HQueueService {
   /**
    * publishNamed for many requests, with the limits of publishMany. The lists have the same length, and each request has an outcome.
    * Requests of one key, or of one name if they have no key, take effect in order: after one has failed, the later ones fail with
-   * EARLIER_FAILED. Brokers up to 0.1.4 do not have this method.
+   * EARLIER_FAILED.
    */
   list<TPublishOutcome> publishNamedMany(1: Text queueName, 2: list<TPublishRequest> requests, 3: list<TNaming> namings)
     throws (1: HQueueError error),
@@ -765,7 +760,7 @@ service HQueueService {
   list<TDelayedPut> listSchedules(1: Text queueName, 2: string afterHandle, 3: i32 limit) throws (1: HQueueError error),
   /**
    * Compares a rule with that of the pending put with this name and key, regardless of spelling. Returns a description of the stored rule
-   * if it differs, and otherwise an empty string. Empty and zero arguments count as absent. Brokers up to 0.1.5 do not have this method.
+   * if it differs, and otherwise an empty string. Empty and zero arguments count as absent.
    */
   string compareSchedule(1: Text queueName, 2: string name, 3: Text key, 4: string cron, 5: string timeZone, 6: i64 everyMs)
     throws (1: HQueueError error),
@@ -779,7 +774,6 @@ service HQueueService {
    * Cancels an unfinished job, and interrupts it if it is running. An empty subscriber means tasks. If it is applied, the job is skipped with
    * the reason cancelled, and is not pushed again. A repeated call is applied too, so the call can be repeated after any retryable error.
    * A scheduled job needs the grant produce, a due one consume for the subscriber, and a dead one that is being retried admin.
-   * Brokers up to 0.1.5 do not have this method.
    */
   TJobChange cancelJob(1: Text queueName, 2: string jobID, 3: Text subscriber) throws (1: HQueueError error)
 }
@@ -923,7 +917,7 @@ struct TMessageStanding {
   13: list<TCallDetails> calls,
   /** `text` as it is written for a caller that may not consume: without the key and without a webhook's response. */
   14: optional string redactedText,
-  /** The state and the reason of TJobStatus. Absent from brokers up to 0.1.4. */
+  /** The state and the reason of TJobStatus. */
   15: optional string outcome,
   16: optional string outcomeReason
 }
@@ -935,7 +929,7 @@ struct TExplanation {
   3: TMessageID id,
   /**
    * stored; never (no message had this id); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). For a
-   * handle also delayed (the put is pending) and cancelled (or replaced), which have no id. New values may be added.
+   * handle also delayed (the put is pending), cancelled (or replaced) and unknown, which have no id. New values may be added.
    */
   4: string state,
   /** A human-readable summary. */
@@ -946,7 +940,7 @@ struct TExplanation {
   7: list<TMessageStanding> subscriptions,
   /** With the state delayed: when the put is due, in milliseconds since 1970. */
   8: optional i64 deliverAtMs,
-  /** As getJobStatus reports them for the same subscriber argument. Absent from brokers up to 0.1.4. */
+  /** As getJobStatus reports them for the same subscriber argument. */
   9: optional string jobID,
   10: optional string outcome,
   11: optional string outcomeReason
@@ -988,11 +982,11 @@ struct TAttempt {
   12: optional string webhookID,
   /** A redrive or a resend made the call. */
   13: bool redelivery,
-  /** The topic of the first message or, for a success, of the one that the query names. Up to 0.1.5, a success has none. */
+  /** The topic of the first message or, for a success, of the one that the query names. */
   14: optional binary topic,
   /** The stack trace that the consumer sent. Only the newest failures keep theirs. It is left out for a caller that may not consume. */
   15: optional string trace,
-  /** The job id of the first message or, for a success, of the one that the query names. A broker before 0.1.6 leaves it out. */
+  /** The job id of the first message or, for a success, of the one that the query names. */
   16: optional string jobID
 }
 
@@ -1030,7 +1024,7 @@ struct TJob {
   11: i64 messages,
   /** The start of its value, for display. Left out for a caller that may not consume. */
   12: optional binary arguments,
-  /** Absent if the message is no longer stored, or is on a broker before 0.1.6. */
+  /** Absent if the message is no longer stored. */
   13: optional string jobID
 }
 
@@ -1237,9 +1231,9 @@ struct TTaskStatus {
   11: optional string lastErrorID,
   /** The dead letters that are stored now. */
   12: optional i64 deadLetters,
-  /** Its unfinished jobs. Absent if they are not known, and before 0.1.5. */
+  /** Its unfinished jobs. Absent if they are not known. */
   13: optional TWorkload workload,
-  /** Jobs that the task's expires or missed policy has skipped. Absent before 0.1.5. */
+  /** Jobs that the task's expires or missed policy has skipped. */
   14: optional i64 skipped
 }
 
@@ -1254,7 +1248,7 @@ struct TWorkerStatus {
   4: optional list<binary> tasks,
   /** How long it has had no free slot and finished nothing. Absent while it has a free slot. */
   5: optional i64 fullMs,
-  /** An opaque value that the attachments of one process share. Absent from brokers up to 0.1.4. */
+  /** An opaque value that the attachments of one process share. */
   6: optional string process,
   /** These are a task's own slots. See TRegistration.mainWorkerID. */
   7: optional bool ownSlots
@@ -1299,7 +1293,7 @@ struct TSubscriptionStatus {
   23: optional list<TKeyStatus> keys,
   24: optional list<TBlockedPartition> blockedPartitions,
   30: optional TFilter filter,
-  /** Takes the place of `topics` if the filter has prefixes. `topics` is then empty, so older clients do not take it for the whole list. */
+  /** Takes the place of `topics` if the filter has prefixes. `topics` is then empty. */
   31: optional list<binary> exactTopics,
   /** The partitions that it is bound to. Empty means all. */
   32: optional list<i16> partitions,
@@ -1309,13 +1303,13 @@ struct TSubscriptionStatus {
   34: optional i64 totalSkipped,
   /** See pauseTopics. */
   35: optional list<binary> pausedTopics,
-  /** The worst first. Absent before 0.1.4, like the fields below. */
+  /** The worst first. */
   36: optional list<TProblem> problems,
   37: optional TWorkload workload,
   /** Empty unless its workers have declared tasks. */
   38: optional list<TTaskStatus> tasks,
   39: optional list<TWorkerStatus> workers,
-  /** True if the lag leaves out partitions that are offline, still opening or unreadable. lagExact is then false. Absent before 0.1.5. */
+  /** True if the lag leaves out partitions that are offline, still opening or unreadable. lagExact is then false. */
   40: optional bool lagPartial
 }
 
@@ -1348,7 +1342,7 @@ struct TQueueStatus {
   9: optional map<string, i64> oldestDeadLetters,
   /** How many of the delayed messages are schedules. */
   10: optional i64 schedules,
-  /** The worst first, including those of its subscribers. Absent before 0.1.4. */
+  /** The worst first, including those of its subscribers. */
   11: optional list<TProblem> problems,
   /** At least this many more were left out. */
   12: optional i64 omittedProblems
@@ -1365,7 +1359,7 @@ struct TBrokerStatus {
   5: optional i32 partitions,
   /** Whether it is the broker that assigns partitions. */
   6: optional bool balancer,
-  /** The release that it runs, such as 0.1.1; absent while it is offline. */
+  /** The release that it runs, such as 0.2.0; absent while it is offline. */
   7: optional string version
 }
 
@@ -1422,7 +1416,7 @@ struct TClusterStatus {
   6: optional map<string, list<string>> queueWarnings,
   /** The queues that have waiting or failed rows in an outbox. */
   15: optional list<TOutboxBacklog> outbox,
-  /** The worst first. Absent before 0.1.4. */
+  /** The worst first. */
   16: optional list<TProblem> problems
 }
 
@@ -1649,8 +1643,6 @@ service HQueueAdminService {
   TInterrupted interruptKey(1: Text queueName, 2: Text subscriber, 3: Text key, 4: bool dryRun) throws (1: HQueueError error),
   /** Ends the wait of one message, but not a pause. */
   TEndedWaits resumeMessage(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: TMessageID id) throws (1: HQueueError error),
-  /** Like listJobs, for one topic. */
-  TJobs listTopicJobs(1: Text queueName, 2: Text subscriber, 3: Text topic, 4: i32 limit) throws (1: HQueueError error),
   /** Like listJobs, for the selected jobs. It also counts them, and lists those that are queued. */
   TJobs selectJobs(1: Text queueName, 2: Text subscriber, 3: TJobSelector selector, 4: i32 limit) throws (1: HQueueError error),
   /** Dead-letters the selected jobs that are unfinished now, with any ordering. Running jobs may finish. With dryRun they are only counted. */
@@ -1689,8 +1681,7 @@ service HQueueAdminService {
 }
 
 /**
- * The methods that accept a TFilter, on the same port. Each works like the method without the suffix. A broker before 0.1.2 would ignore the
- * unknown field, but it rejects these names.
+ * The methods that accept a TFilter, on the same port. Each works like the method without the suffix.
  */
 service HQueueFilterService {
   ScannerID messageScannerOpenFiltered(1: Text queueName, 2: i16 partitionID, 3: TMessageScan messageScan) throws (1: HQueueError error),
@@ -1733,12 +1724,10 @@ struct TOffered {
 service HQueueBrokerService {
   /** Stores a dead letter, unless one with the same subscriber, partition and id exists. Durable when it returns. */
   void addDeadLetter(1: Text queueName, 2: TMessage letter) throws (1: HQueueError error),
-  /** Pushes messages of a partition to a subscriber out of order; returns the length of the prefix that it accepted. */
-  i32 redeliver(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: list<TMessage> messages) throws (1: HQueueError error),
+  /** Like addDeadLetter, for several letters, which keep their order. Nothing reads subscriber or partitionID, but 0.1.6 requires them. */
+  void addDeadLetters(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: list<TMessage> letters) throws (1: HQueueError error),
   /** Finds every subscriber's dead letter for one message in a dead-letter queue. */
   list<TKeptLetter> findDeadLetters(1: Text queueName, 2: i16 partitionID, 3: TMessageID id) throws (1: HQueueError error),
-  /** Seeks those of the partitions that this broker owns, and returns the ones whose new checkpoints are stored. */
-  list<i16> seekOwned(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
   /**
    * Has messages of this broker's partitions pushed to a subscriber once more, and waits up to waitMs for all results. Messages without a
    * result must be offered again within 10 s. With `withdraw`, those that are not in a call are given up instead.

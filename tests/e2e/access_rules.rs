@@ -38,7 +38,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     (
         "monitor operator consumer mailer billing owner root",
-        "queueStatus listSubscribers explainMessage previewSeek listAttempts listJobs listTopicJobs explainDelayed",
+        "queueStatus listSubscribers explainMessage previewSeek listAttempts listJobs explainDelayed",
     ),
     ("monitor operator consumer mailer billing owner root", "subscriberStatus selectJobs listJobsByState"),
     ("consumer mailer billing owner root", "messageScannerOpenFiltered"),
@@ -65,7 +65,7 @@ const RULES: &[(&str, &str)] = &[
     ("owner root", "pauseTopics unpauseTopics interruptMessage interruptKey resumeMessage skipJobs resumeJobs"),
     ("producer consumer mailer owner root", "cancelJob"),
     ("owner root", "retryJob cancelJobs retryJobs"),
-    ("", "addDeadLetter redeliver findDeadLetters seekOwned offerLetters"),
+    ("", "addDeadLetter addDeadLetters findDeadLetters offerLetters"),
 ];
 
 #[derive(Debug, PartialEq)]

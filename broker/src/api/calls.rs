@@ -54,7 +54,6 @@ macro_rules! client_calls {
             ExplainMessage(a: ExplainMessageArgs) -> messages.explain [routed, filtered] => Queue(Monitor, &a.queue_name);
             ExplainDelayed(a: ExplainDelayedArgs) -> delayed_explainer.explain [routed, filtered] => Queue(Monitor, &a.queue_name);
             ListJobs(a: ListJobsArgs) -> jobs.list [filtered] => Queue(Monitor, &a.queue_name);
-            ListTopicJobs(a: ListTopicJobsArgs) -> jobs.list_topic [filtered] => Queue(Monitor, &a.queue_name);
             ListAttempts(a: ListAttemptsArgs) -> attempts.list [filtered] => Queue(Monitor, &a.queue_name);
             PreviewSeek(a: PreviewSeekArgs) -> seeks.preview_seek => Queue(Monitor, &a.queue_name);
             IsBalancerOn(_: IsBalancerOnArgs) -> cluster.is_balancer_on => Cluster(Monitor);

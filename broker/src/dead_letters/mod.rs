@@ -37,7 +37,7 @@ use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{MetadataStore, QueueState};
 use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::rpc::{FindDeadLetters, FindDeadLettersArgs, RedeliverArgs};
+use hqueue_protocol::rpc::{AddDeadLetters, AddDeadLettersArgs, FindDeadLetters, FindDeadLettersArgs};
 pub use offers::offer_local;
 pub use redrive::Redrives;
 pub use retries::{Retries, offer_retries_local};
@@ -47,7 +47,7 @@ pub use store::{find_local, locate_local, read_many};
 use crate::catalog::letter_format::{self, dead_letter_queue, is_dead_letter_queue};
 use crate::catalog::{Queue, QueueRegistry, create_queue};
 use crate::peer::ask;
-use crate::peer::calls::{AddDeadLetters, FindFormerLetters, FormerLetter, RemoveAccepted};
+use crate::peer::calls::{FindFormerLetters, FormerLetter, RemoveAccepted};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
 use crate::subscription::{DeadLetter, DeadLetterBox, LetterCounts, Resolution, RetryLoad};
@@ -117,7 +117,8 @@ impl DeadLetters {
         let Some(owner) = self.router.owner(origin, letters, 0, Access::Write).await? else {
             return store::add_local(letters, messages).await;
         };
-        let batch = RedeliverArgs { queue_name: letters.wire_name(), subscriber: Vec::new(), partition: 0, messages };
+        let batch =
+            AddDeadLettersArgs { queue_name: letters.wire_name(), subscriber: Vec::new(), partition: 0, letters: messages };
         Ok(owner.in_order().call::<AddDeadLetters>(&batch).await?)
     }
 

@@ -73,7 +73,6 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::SeekPart => seeks.seek_part,
     }
     handle! {
-        calls::AddDeadLetters => messages.add_dead_letters,
         calls::FindLeftover => leftovers.find_local,
         calls::ForwardedRenew => registrations.renew_local,
         calls::ForwardedUnsubscribe => registrations.unsubscribe_local,
@@ -93,6 +92,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         rpc::SubscriberStatus => status.subscriber_local,
         rpc::ClusterStatus => status.cluster_local,
         rpc::AddDeadLetter => messages.add_dead_letter,
+        rpc::AddDeadLetters => messages.add_dead_letters,
         rpc::FindDeadLetters => messages.find_dead_letters,
         rpc::OfferLetters => messages.offer_letters,
     }

@@ -85,8 +85,6 @@ questions! {
 }
 
 methods! {
-    /// Like `addDeadLetter`, for several letters, which keep their order. Only the queue and the messages of the arguments are used.
-    AddDeadLetters = "addDeadLetters" (rpc::RedeliverArgs) -> ();
     /// Looks for the data of an earlier queue with this name. The result is what was found as JSON, or `null`.
     FindLeftover = "findLeftover" (rpc::DescribeQueueArgs) -> String;
     ForwardedRenew = "renew" (RegistrationArgs) -> ();

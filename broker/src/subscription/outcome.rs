@@ -7,9 +7,6 @@ use hqueue_protocol::id::MessageId;
 
 use crate::time::Moment;
 
-/// How many redriven dead letters were consumed, counted from the first.
-pub type Redelivered = Result<u32, Unaccepted>;
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The first N messages, at least one, were consumed.

@@ -40,7 +40,7 @@ impl TErrorCode {
   /// Retry: no. Use it, or delete it first.
   pub const EXISTS: TErrorCode = TErrorCode(3);
   /// The request does not fit the current state. For example, the queue is disabled, `drop` needs it disabled, `skip` finds no
-  /// blocking message, or a broker is too old.
+  /// blocking message, or not every broker is upgraded yet.
   /// Retry: no. Change the state that the message names, for example with `hqueue enable` or `hqueue disable`.
   pub const WRONG_STATE: TErrorCode = TErrorCode(4);
   /// A size or count exceeds a limit, which the message names.
@@ -140,9 +140,6 @@ impl TErrorReason {
   /// BUSY: An earlier request for the partition is not stored, so this one was not stored either. Send both again, in order. A request
   /// for a name also gets it if partitions were added meanwhile, and in rare cases so does an idempotent put. It has then changed nothing.
   pub const EARLIER_FAILED: TErrorReason = TErrorReason(3);
-  /// WRONG_STATE: The partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored. Upgrade it, or
-  /// send a plain put.
-  pub const OWNER_TOO_OLD: TErrorReason = TErrorReason(4);
   /// OFFLINE, BUSY or FAILED: This put or cancellation has certainly had no effect, so it is safe to repeat. An earlier try may have
   /// had one.
   pub const NOT_STORED: TErrorReason = TErrorReason(5);
@@ -150,7 +147,6 @@ impl TErrorReason {
     Self::NOT_OWNER,
     Self::NO_SESSION,
     Self::EARLIER_FAILED,
-    Self::OWNER_TOO_OLD,
     Self::NOT_STORED,
   ];
 }
@@ -172,7 +168,6 @@ impl From<i32> for TErrorReason {
       1 => TErrorReason::NOT_OWNER,
       2 => TErrorReason::NO_SESSION,
       3 => TErrorReason::EARLIER_FAILED,
-      4 => TErrorReason::OWNER_TOO_OLD,
       5 => TErrorReason::NOT_STORED,
       _ => TErrorReason(i)
     }
@@ -949,7 +944,7 @@ pub struct TPublishRequest {
   /// Store nothing: only report, in duplicate, whether this request was stored before. Requires idempotencyKey.
   pub lookup_only: Option<bool>,
   /// In publishMany, the request waits for and fails with only the call's earlier requests that have this flag, its partition and its key.
-  /// Without a key it waits for none. Delayed and idempotent requests can then share a write. Ignored by brokers up to 0.1.3.
+  /// Without a key it waits for none. Delayed and idempotent requests can then share a write.
   pub ordered_by_key: Option<bool>,
 }
 
@@ -2628,7 +2623,7 @@ pub struct TRegistration {
   /// starts at its first message, whatever the start positions say.
   pub queue_i_d: Option<String>,
   /// The options of a new subscriber, as in TSubscriberSpec. If the subscriber exists they are only validated, and a difference from the
-  /// stored ones is a warning in the reply and in the status. Ignored by brokers before 0.1.2.
+  /// stored ones is a warning in the reply and in the status.
   pub options: Option<BTreeMap<String, String>>,
   /// Makes an attached consumer a worker, whose pushes last as long as its heartbeats do, up to max-run-time. The id is random, has at most
   /// 64 letters, digits and dashes, and is the same on all of the worker's streams.
@@ -2638,17 +2633,17 @@ pub struct TRegistration {
   /// The filter of a new subscriber. An existing one must have the same topics and filter. Requires a method of HQueueFilterService.
   pub filter: Option<TFilter>,
   /// The consumer runs tasks, so a new subscriber defaults to give-up-after=ttl and, with ordering=key, to keyless=parallel. `options`
-  /// overrides both. Ignored without a warning if the subscriber exists, and by brokers up to 0.1.3.
+  /// overrides both. Ignored without a warning if the subscriber exists.
   pub runs_tasks: Option<bool>,
   /// The worker gets only the jobs of these tasks, of which there may be up to 10,000. It runs a push's messages one by one, and stops at
-  /// the first failure. Absent, or empty without runsTasks: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
+  /// the first failure. Absent, or empty without runsTasks: it gets every message. Requires workerID.
   pub tasks: Option<Vec<TTask>>,
-  /// The worker's recent results, so that those jobs do not run again. Requires workerID. Ignored by brokers up to 0.1.4.
+  /// The worker's recent results, so that those jobs do not run again. Requires workerID.
   pub finished: Option<Vec<TFinishedJobs>>,
   /// Marks an additional attachment of a process, which gives a task slots of its own. It is the workerID of the process's main attachment,
-  /// even if that does not attach. Empty means absent. Requires workerID. Ignored by brokers up to 0.1.4.
+  /// even if that does not attach. Empty means absent. Requires workerID.
   pub main_worker_i_d: Option<String>,
-  /// A worker's number of slots, if it is above 256. The limit is 10,000. `connections` is then 256, which brokers up to 0.1.4 use instead.
+  /// A worker's number of slots, if it is above 256. The limit is 10,000. `connections` is then 256.
   /// Requires workerID.
   pub slots: Option<i32>,
 }
@@ -3316,7 +3311,7 @@ pub struct TIdentity {
   pub cluster_i_d: Option<String>,
   /// The name of the broker that answered.
   pub broker: Option<String>,
-  /// The createdMs of the queue, if it exists. Use it to compare with a broker that is too old for `identify`.
+  /// The createdMs of the queue, if it exists.
   pub queue_created_ms: Option<i64>,
 }
 
@@ -3631,7 +3626,7 @@ pub struct TPush {
   /// An opaque value, never 0, that asks a worker to remember the results of this push for TFinishedJobs.
   pub epoch: Option<i64>,
   /// One of the messages may have run before: it has failed, its result was lost with a worker or a broker, or a command repeats it.
-  /// It can be true for a first run. Only workers get this field, and not from brokers up to 0.1.4.
+  /// It can be true for a first run. Only workers get this field.
   pub may_have_run: Option<bool>,
 }
 
@@ -3823,12 +3818,12 @@ pub struct TPushResult {
   pub retry_after_ms: Option<i64>,
   /// The worker keeps this many messages after the consumed ones, and gives back the rest, which it has not started.
   /// Above 0, the push now consists of the kept messages alone, and needs another result. 0 with FAILED and a reason means that the last
-  /// consumed job has failed, but gets no retry or dead letter. Otherwise `failure` is ignored, as it always is by brokers up to 0.1.4.
+  /// consumed job has failed, but gets no retry or dead letter. Otherwise `failure` is ignored.
   pub kept: Option<i32>,
   /// With FAILED or REJECTED: a stack trace, for the list of attempts. The broker keeps the first and the last 2,048 bytes.
   pub trace: Option<String>,
   /// The jobs of this push up to and including this one have all succeeded. Only a worker of the subscriber `celery` has to say so: for any
-  /// other subscriber, a consumed job has succeeded. Ignored by brokers up to 0.1.4.
+  /// other subscriber, a consumed job has succeeded.
   pub succeeded_to: Option<TMessageID>,
 }
 
@@ -6068,7 +6063,7 @@ pub struct TMessageStanding {
   pub calls: Option<Vec<TCallDetails>>,
   /// `text` as it is written for a caller that may not consume: without the key and without a webhook's response.
   pub redacted_text: Option<String>,
-  /// The state and the reason of TJobStatus. Absent from brokers up to 0.1.4.
+  /// The state and the reason of TJobStatus.
   pub outcome: Option<String>,
   pub outcome_reason: Option<String>,
 }
@@ -6345,7 +6340,7 @@ pub struct TExplanation {
   pub partition: Option<i16>,
   pub id: Option<TMessageID>,
   /// stored; never (no message had this id); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). For a
-  /// handle also delayed (the put is pending) and cancelled (or replaced), which have no id. New values may be added.
+  /// handle also delayed (the put is pending), cancelled (or replaced) and unknown, which have no id. New values may be added.
   pub state: Option<String>,
   /// A human-readable summary.
   pub text: Option<String>,
@@ -6355,7 +6350,7 @@ pub struct TExplanation {
   pub subscriptions: Option<Vec<TMessageStanding>>,
   /// With the state delayed: when the put is due, in milliseconds since 1970.
   pub deliver_at_ms: Option<i64>,
-  /// As getJobStatus reports them for the same subscriber argument. Absent from brokers up to 0.1.4.
+  /// As getJobStatus reports them for the same subscriber argument.
   pub job_i_d: Option<String>,
   pub outcome: Option<String>,
   pub outcome_reason: Option<String>,
@@ -6734,11 +6729,11 @@ pub struct TAttempt {
   pub webhook_i_d: Option<String>,
   /// A redrive or a resend made the call.
   pub redelivery: Option<bool>,
-  /// The topic of the first message or, for a success, of the one that the query names. Up to 0.1.5, a success has none.
+  /// The topic of the first message or, for a success, of the one that the query names.
   pub topic: Option<Vec<u8>>,
   /// The stack trace that the consumer sent. Only the newest failures keep theirs. It is left out for a caller that may not consume.
   pub trace: Option<String>,
-  /// The job id of the first message or, for a success, of the one that the query names. A broker before 0.1.6 leaves it out.
+  /// The job id of the first message or, for a success, of the one that the query names.
   pub job_i_d: Option<String>,
 }
 
@@ -7152,7 +7147,7 @@ pub struct TJob {
   pub messages: Option<i64>,
   /// The start of its value, for display. Left out for a caller that may not consume.
   pub arguments: Option<Vec<u8>>,
-  /// Absent if the message is no longer stored, or is on a broker before 0.1.6.
+  /// Absent if the message is no longer stored.
   pub job_i_d: Option<String>,
 }
 
@@ -9338,9 +9333,9 @@ pub struct TTaskStatus {
   pub last_error_i_d: Option<String>,
   /// The dead letters that are stored now.
   pub dead_letters: Option<i64>,
-  /// Its unfinished jobs. Absent if they are not known, and before 0.1.5.
+  /// Its unfinished jobs. Absent if they are not known.
   pub workload: Option<TWorkload>,
-  /// Jobs that the task's expires or missed policy has skipped. Absent before 0.1.5.
+  /// Jobs that the task's expires or missed policy has skipped.
   pub skipped: Option<i64>,
 }
 
@@ -9585,7 +9580,7 @@ pub struct TWorkerStatus {
   pub tasks: Option<Vec<Vec<u8>>>,
   /// How long it has had no free slot and finished nothing. Absent while it has a free slot.
   pub full_ms: Option<i64>,
-  /// An opaque value that the attachments of one process share. Absent from brokers up to 0.1.4.
+  /// An opaque value that the attachments of one process share.
   pub process: Option<String>,
   /// These are a task's own slots. See TRegistration.mainWorkerID.
   pub own_slots: Option<bool>,
@@ -9779,7 +9774,7 @@ pub struct TSubscriptionStatus {
   pub keys: Option<Vec<TKeyStatus>>,
   pub blocked_partitions: Option<Vec<TBlockedPartition>>,
   pub filter: Option<TFilter>,
-  /// Takes the place of `topics` if the filter has prefixes. `topics` is then empty, so older clients do not take it for the whole list.
+  /// Takes the place of `topics` if the filter has prefixes. `topics` is then empty.
   pub exact_topics: Option<Vec<Vec<u8>>>,
   /// The partitions that it is bound to. Empty means all.
   pub partitions: Option<Vec<i16>>,
@@ -9789,13 +9784,13 @@ pub struct TSubscriptionStatus {
   pub total_skipped: Option<i64>,
   /// See pauseTopics.
   pub paused_topics: Option<Vec<Vec<u8>>>,
-  /// The worst first. Absent before 0.1.4, like the fields below.
+  /// The worst first.
   pub problems: Option<Vec<TProblem>>,
   pub workload: Option<TWorkload>,
   /// Empty unless its workers have declared tasks.
   pub tasks: Option<Vec<TTaskStatus>>,
   pub workers: Option<Vec<TWorkerStatus>>,
-  /// True if the lag leaves out partitions that are offline, still opening or unreadable. lagExact is then false. Absent before 0.1.5.
+  /// True if the lag leaves out partitions that are offline, still opening or unreadable. lagExact is then false.
   pub lag_partial: Option<bool>,
 }
 
@@ -10635,7 +10630,7 @@ pub struct TQueueStatus {
   pub oldest_dead_letters: Option<BTreeMap<String, i64>>,
   /// How many of the delayed messages are schedules.
   pub schedules: Option<i64>,
-  /// The worst first, including those of its subscribers. Absent before 0.1.4.
+  /// The worst first, including those of its subscribers.
   pub problems: Option<Vec<TProblem>>,
   /// At least this many more were left out.
   pub omitted_problems: Option<i64>,
@@ -10920,7 +10915,7 @@ pub struct TBrokerStatus {
   pub partitions: Option<i32>,
   /// Whether it is the broker that assigns partitions.
   pub balancer: Option<bool>,
-  /// The release that it runs, such as 0.1.1; absent while it is offline.
+  /// The release that it runs, such as 0.2.0; absent while it is offline.
   pub version: Option<String>,
 }
 
@@ -11494,7 +11489,7 @@ pub struct TClusterStatus {
   pub queue_warnings: Option<BTreeMap<String, Vec<String>>>,
   /// The queues that have waiting or failed rows in an outbox.
   pub outbox: Option<Vec<TOutboxBacklog>>,
-  /// The worst first. Absent before 0.1.4.
+  /// The worst first.
   pub problems: Option<Vec<TProblem>>,
 }
 
@@ -13663,7 +13658,7 @@ pub trait THQueueServiceSyncClient {
   fn publish_named(&mut self, queue_name: Text, request: TPublishRequest, naming: TNaming) -> thrift::Result<TPublishResult>;
   /// publishNamed for many requests, with the limits of publishMany. The lists have the same length, and each request has an outcome.
   /// Requests of one key, or of one name if they have no key, take effect in order: after one has failed, the later ones fail with
-  /// EARLIER_FAILED. Brokers up to 0.1.4 do not have this method.
+  /// EARLIER_FAILED.
   fn publish_named_many(&mut self, queue_name: Text, requests: Vec<TPublishRequest>, namings: Vec<TNaming>) -> thrift::Result<Vec<TPublishOutcome>>;
   /// Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none.
   fn cancel_named(&mut self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool>;
@@ -13672,7 +13667,7 @@ pub trait THQueueServiceSyncClient {
   /// Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both.
   fn list_schedules(&mut self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
   /// Compares a rule with that of the pending put with this name and key, regardless of spelling. Returns a description of the stored rule
-  /// if it differs, and otherwise an empty string. Empty and zero arguments count as absent. Brokers up to 0.1.5 do not have this method.
+  /// if it differs, and otherwise an empty string. Empty and zero arguments count as absent.
   fn compare_schedule(&mut self, queue_name: Text, name: String, key: Text, cron: String, time_zone: String, every_ms: i64) -> thrift::Result<String>;
   /// What has become of a job for one subscriber. An empty subscriber selects the one that is furthest from finishing the job, among those that
   /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
@@ -13681,7 +13676,6 @@ pub trait THQueueServiceSyncClient {
   /// Cancels an unfinished job, and interrupts it if it is running. An empty subscriber means tasks. If it is applied, the job is skipped with
   /// the reason cancelled, and is not pushed again. A repeated call is applied too, so the call can be repeated after any retryable error.
   /// A scheduled job needs the grant produce, a due one consume for the subscriber, and a dead one that is being retried admin.
-  /// Brokers up to 0.1.5 do not have this method.
   fn cancel_job(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange>;
 }
 
@@ -14789,7 +14783,7 @@ pub trait HQueueServiceSyncHandler {
   fn handle_publish_named(&self, queue_name: Text, request: TPublishRequest, naming: TNaming) -> thrift::Result<TPublishResult>;
   /// publishNamed for many requests, with the limits of publishMany. The lists have the same length, and each request has an outcome.
   /// Requests of one key, or of one name if they have no key, take effect in order: after one has failed, the later ones fail with
-  /// EARLIER_FAILED. Brokers up to 0.1.4 do not have this method.
+  /// EARLIER_FAILED.
   fn handle_publish_named_many(&self, queue_name: Text, requests: Vec<TPublishRequest>, namings: Vec<TNaming>) -> thrift::Result<Vec<TPublishOutcome>>;
   /// Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none.
   fn handle_cancel_named(&self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool>;
@@ -14798,7 +14792,7 @@ pub trait HQueueServiceSyncHandler {
   /// Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both.
   fn handle_list_schedules(&self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
   /// Compares a rule with that of the pending put with this name and key, regardless of spelling. Returns a description of the stored rule
-  /// if it differs, and otherwise an empty string. Empty and zero arguments count as absent. Brokers up to 0.1.5 do not have this method.
+  /// if it differs, and otherwise an empty string. Empty and zero arguments count as absent.
   fn handle_compare_schedule(&self, queue_name: Text, name: String, key: Text, cron: String, time_zone: String, every_ms: i64) -> thrift::Result<String>;
   /// What has become of a job for one subscriber. An empty subscriber selects the one that is furthest from finishing the job, among those that
   /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
@@ -14807,7 +14801,6 @@ pub trait HQueueServiceSyncHandler {
   /// Cancels an unfinished job, and interrupts it if it is running. An empty subscriber means tasks. If it is applied, the job is skipped with
   /// the reason cancelled, and is not pushed again. A repeated call is applied too, so the call can be repeated after any retryable error.
   /// A scheduled job needs the grant produce, a due one consume for the subscriber, and a dead one that is being retried admin.
-  /// Brokers up to 0.1.5 do not have this method.
   fn handle_cancel_job(&self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange>;
 }
 
@@ -22439,8 +22432,6 @@ pub trait THQueueAdminServiceSyncClient {
   fn interrupt_key(&mut self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TInterrupted>;
   /// Ends the wait of one message, but not a pause.
   fn resume_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TEndedWaits>;
-  /// Like listJobs, for one topic.
-  fn list_topic_jobs(&mut self, queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> thrift::Result<TJobs>;
   /// Like listJobs, for the selected jobs. It also counts them, and lists those that are queued.
   fn select_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, limit: i32) -> thrift::Result<TJobs>;
   /// Dead-letters the selected jobs that are unfinished now, with any ordering. Running jobs may finish. With dryRun they are only counted.
@@ -23920,33 +23911,6 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
-  fn list_topic_jobs(&mut self, queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> thrift::Result<TJobs> {
-    (
-      {
-        self.increment_sequence_number();
-        let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Call, self.sequence_number());
-        let call_args = HQueueAdminServiceListTopicJobsArgs { queue_name, subscriber, topic, limit };
-        self.o_prot_mut().write_message_begin(&message_ident)?;
-        call_args.write_to_out_protocol(self.o_prot_mut())?;
-        self.o_prot_mut().write_message_end()?;
-        self.o_prot_mut().flush()
-      }
-    )?;
-    {
-      let message_ident = self.i_prot_mut().read_message_begin()?;
-      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
-      verify_expected_service_call("listTopicJobs", &message_ident.name)?;
-      if message_ident.message_type == TMessageType::Exception {
-        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
-        self.i_prot_mut().read_message_end()?;
-        return Err(thrift::Error::Application(remote_error))
-      }
-      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
-      let result = HQueueAdminServiceListTopicJobsResult::read_from_in_protocol(self.i_prot_mut())?;
-      self.i_prot_mut().read_message_end()?;
-      result.ok_or()
-    }
-  }
   fn select_jobs(&mut self, queue_name: Text, subscriber: Text, selector: TJobSelector, limit: i32) -> thrift::Result<TJobs> {
     (
       {
@@ -24305,8 +24269,6 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_interrupt_key(&self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TInterrupted>;
   /// Ends the wait of one message, but not a pause.
   fn handle_resume_message(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TEndedWaits>;
-  /// Like listJobs, for one topic.
-  fn handle_list_topic_jobs(&self, queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> thrift::Result<TJobs>;
   /// Like listJobs, for the selected jobs. It also counts them, and lists those that are queued.
   fn handle_select_jobs(&self, queue_name: Text, subscriber: Text, selector: TJobSelector, limit: i32) -> thrift::Result<TJobs>;
   /// Dead-letters the selected jobs that are unfinished now, with any ordering. Running jobs may finish. With dryRun they are only counted.
@@ -24499,9 +24461,6 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_resume_message(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_resume_message(&self.handler, incoming_sequence_number, i_prot, o_prot)
-  }
-  fn process_list_topic_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    THQueueAdminServiceProcessFunctions::process_list_topic_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_select_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_select_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -27715,66 +27674,6 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
-  pub fn process_list_topic_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    let args = HQueueAdminServiceListTopicJobsArgs::read_from_in_protocol(i_prot)?;
-    match handler.handle_list_topic_jobs(args.queue_name, args.subscriber, args.topic, args.limit) {
-      Ok(handler_return) => {
-        let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Reply, incoming_sequence_number);
-        o_prot.write_message_begin(&message_ident)?;
-        let ret = HQueueAdminServiceListTopicJobsResult { result_value: Some(handler_return), error: None };
-        ret.write_to_out_protocol(o_prot)?;
-        o_prot.write_message_end()?;
-        o_prot.flush()
-      },
-      Err(e) => {
-        match e {
-          thrift::Error::User(usr_err) => {
-            if usr_err.downcast_ref::<HQueueError>().is_some() {
-              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
-              let ret_err = HQueueAdminServiceListTopicJobsResult{ result_value: None, error: Some(*err) };
-              let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Reply, incoming_sequence_number);
-              o_prot.write_message_begin(&message_ident)?;
-              ret_err.write_to_out_protocol(o_prot)?;
-              o_prot.write_message_end()?;
-              o_prot.flush()
-            } else {
-              let ret_err = {
-                ApplicationError::new(
-                  ApplicationErrorKind::Unknown,
-                  usr_err.to_string()
-                )
-              };
-              let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Exception, incoming_sequence_number);
-              o_prot.write_message_begin(&message_ident)?;
-              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
-              o_prot.write_message_end()?;
-              o_prot.flush()
-            }
-          },
-          thrift::Error::Application(app_err) => {
-            let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Exception, incoming_sequence_number);
-            o_prot.write_message_begin(&message_ident)?;
-            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
-            o_prot.write_message_end()?;
-            o_prot.flush()
-          },
-          _ => {
-            let ret_err = {
-              ApplicationError::new(
-                ApplicationErrorKind::Unknown,
-                e.to_string()
-              )
-            };
-            let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Exception, incoming_sequence_number);
-            o_prot.write_message_begin(&message_ident)?;
-            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
-            o_prot.write_message_end()?;
-            o_prot.flush()
-          },
-        }
-      },
-    }
-  }
   pub fn process_select_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let args = HQueueAdminServiceSelectJobsArgs::read_from_in_protocol(i_prot)?;
     match handler.handle_select_jobs(args.queue_name, args.subscriber, args.selector, args.limit) {
@@ -28479,9 +28378,6 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       },
       "resumeMessage" => {
         self.process_resume_message(message_ident.sequence_number, i_prot, o_prot)
-      },
-      "listTopicJobs" => {
-        self.process_list_topic_jobs(message_ident.sequence_number, i_prot, o_prot)
       },
       "selectJobs" => {
         self.process_select_jobs(message_ident.sequence_number, i_prot, o_prot)
@@ -35740,164 +35636,6 @@ impl HQueueAdminServiceResumeMessageResult {
 }
 
 //
-// HQueueAdminServiceListTopicJobsArgs
-//
-
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-struct HQueueAdminServiceListTopicJobsArgs {
-  queue_name: Text,
-  subscriber: Text,
-  topic: Text,
-  limit: i32,
-}
-
-impl HQueueAdminServiceListTopicJobsArgs {
-  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListTopicJobsArgs> {
-    i_prot.read_struct_begin()?;
-    let mut f_1: Option<Text> = None;
-    let mut f_2: Option<Text> = None;
-    let mut f_3: Option<Text> = None;
-    let mut f_4: Option<i32> = None;
-    loop {
-      let field_ident = i_prot.read_field_begin()?;
-      if field_ident.field_type == TType::Stop {
-        break;
-      }
-      let field_id = field_id(&field_ident)?;
-      match field_id {
-        1 => {
-          let val = i_prot.read_bytes()?;
-          f_1 = Some(val);
-        },
-        2 => {
-          let val = i_prot.read_bytes()?;
-          f_2 = Some(val);
-        },
-        3 => {
-          let val = i_prot.read_bytes()?;
-          f_3 = Some(val);
-        },
-        4 => {
-          let val = i_prot.read_i32()?;
-          f_4 = Some(val);
-        },
-        _ => {
-          i_prot.skip(field_ident.field_type)?;
-        },
-      };
-      i_prot.read_field_end()?;
-    }
-    i_prot.read_struct_end()?;
-    verify_required_field_exists("HQueueAdminServiceListTopicJobsArgs.queue_name", &f_1)?;
-    verify_required_field_exists("HQueueAdminServiceListTopicJobsArgs.subscriber", &f_2)?;
-    verify_required_field_exists("HQueueAdminServiceListTopicJobsArgs.topic", &f_3)?;
-    verify_required_field_exists("HQueueAdminServiceListTopicJobsArgs.limit", &f_4)?;
-    let ret = HQueueAdminServiceListTopicJobsArgs {
-      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
-      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
-      topic: f_3.expect("auto-generated code should have checked for presence of required fields"),
-      limit: f_4.expect("auto-generated code should have checked for presence of required fields"),
-    };
-    Ok(ret)
-  }
-  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    let struct_ident = TStructIdentifier::new("listTopicJobs_args");
-    o_prot.write_struct_begin(&struct_ident)?;
-    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
-    o_prot.write_bytes(&self.queue_name)?;
-    o_prot.write_field_end()?;
-    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
-    o_prot.write_bytes(&self.subscriber)?;
-    o_prot.write_field_end()?;
-    o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 3))?;
-    o_prot.write_bytes(&self.topic)?;
-    o_prot.write_field_end()?;
-    o_prot.write_field_begin(&TFieldIdentifier::new("limit", TType::I32, 4))?;
-    o_prot.write_i32(self.limit)?;
-    o_prot.write_field_end()?;
-    o_prot.write_field_stop()?;
-    o_prot.write_struct_end()
-  }
-}
-
-//
-// HQueueAdminServiceListTopicJobsResult
-//
-
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-struct HQueueAdminServiceListTopicJobsResult {
-  result_value: Option<TJobs>,
-  error: Option<HQueueError>,
-}
-
-impl HQueueAdminServiceListTopicJobsResult {
-  fn ok_or(self) -> thrift::Result<TJobs> {
-    if self.error.is_some() {
-      Err(thrift::Error::User(Box::new(self.error.unwrap())))
-    } else if self.result_value.is_some() {
-      Ok(self.result_value.unwrap())
-    } else {
-      Err(
-        thrift::Error::Application(
-          ApplicationError::new(
-            ApplicationErrorKind::MissingResult,
-            "no result received for HQueueAdminServiceListTopicJobs"
-          )
-        )
-      )
-    }
-  }
-  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListTopicJobsResult> {
-    i_prot.read_struct_begin()?;
-    let mut f_0: Option<TJobs> = None;
-    let mut f_1: Option<HQueueError> = None;
-    loop {
-      let field_ident = i_prot.read_field_begin()?;
-      if field_ident.field_type == TType::Stop {
-        break;
-      }
-      let field_id = field_id(&field_ident)?;
-      match field_id {
-        0 => {
-          let val = TJobs::read_from_in_protocol(i_prot)?;
-          f_0 = Some(val);
-        },
-        1 => {
-          let val = HQueueError::read_from_in_protocol(i_prot)?;
-          f_1 = Some(val);
-        },
-        _ => {
-          i_prot.skip(field_ident.field_type)?;
-        },
-      };
-      i_prot.read_field_end()?;
-    }
-    i_prot.read_struct_end()?;
-    let ret = HQueueAdminServiceListTopicJobsResult {
-      result_value: f_0,
-      error: f_1,
-    };
-    Ok(ret)
-  }
-  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    let struct_ident = TStructIdentifier::new("HQueueAdminServiceListTopicJobsResult");
-    o_prot.write_struct_begin(&struct_ident)?;
-    if let Some(ref fld_var) = self.result_value {
-      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
-      fld_var.write_to_out_protocol(o_prot)?;
-      o_prot.write_field_end()?
-    }
-    if let Some(ref fld_var) = self.error {
-      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
-      fld_var.write_to_out_protocol(o_prot)?;
-      o_prot.write_field_end()?
-    }
-    o_prot.write_field_stop()?;
-    o_prot.write_struct_end()
-  }
-}
-
-//
 // HQueueAdminServiceSelectJobsArgs
 //
 
@@ -37356,8 +37094,7 @@ impl HQueueAdminServiceListJobsByStateResult {
 // HQueueFilterService service client
 //
 
-/// The methods that accept a TFilter, on the same port. Each works like the method without the suffix. A broker before 0.1.2 would ignore the
-/// unknown field, but it rejects these names.
+/// The methods that accept a TFilter, on the same port. Each works like the method without the suffix.
 pub trait THQueueFilterServiceSyncClient {
   fn message_scanner_open_filtered(&mut self, queue_name: Text, partition_i_d: i16, message_scan: TMessageScan) -> thrift::Result<ScannerID>;
   fn fetch_filtered(&mut self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
@@ -37587,8 +37324,7 @@ impl <C: TThriftClient + THQueueFilterServiceSyncClientMarker> THQueueFilterServ
 // HQueueFilterService service processor
 //
 
-/// The methods that accept a TFilter, on the same port. Each works like the method without the suffix. A broker before 0.1.2 would ignore the
-/// unknown field, but it rejects these names.
+/// The methods that accept a TFilter, on the same port. Each works like the method without the suffix.
 pub trait HQueueFilterServiceSyncHandler {
   fn handle_message_scanner_open_filtered(&self, queue_name: Text, partition_i_d: i16, message_scan: TMessageScan) -> thrift::Result<ScannerID>;
   fn handle_fetch_filtered(&self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
@@ -39059,12 +38795,10 @@ impl HQueueFilterServiceUpdateSubscriberFilteredResult {
 pub trait THQueueBrokerServiceSyncClient {
   /// Stores a dead letter, unless one with the same subscriber, partition and id exists. Durable when it returns.
   fn add_dead_letter(&mut self, queue_name: Text, letter: TMessage) -> thrift::Result<()>;
-  /// Pushes messages of a partition to a subscriber out of order; returns the length of the prefix that it accepted.
-  fn redeliver(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, messages: Vec<TMessage>) -> thrift::Result<i32>;
+  /// Like addDeadLetter, for several letters, which keep their order. Nothing reads subscriber or partitionID, but 0.1.6 requires them.
+  fn add_dead_letters(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, letters: Vec<TMessage>) -> thrift::Result<()>;
   /// Finds every subscriber's dead letter for one message in a dead-letter queue.
   fn find_dead_letters(&mut self, queue_name: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<Vec<TKeptLetter>>;
-  /// Seeks those of the partitions that this broker owns, and returns the ones whose new checkpoints are stored.
-  fn seek_owned(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<Vec<i16>>;
   /// Has messages of this broker's partitions pushed to a subscriber once more, and waits up to waitMs for all results. Messages without a
   /// result must be offered again within 10 s. With `withdraw`, those that are not in a call are given up instead.
   fn offer_letters(&mut self, queue_name: Text, subscriber: Text, messages: Vec<TMessage>, wait_ms: i32, withdraw: bool) -> thrift::Result<TOffered>;
@@ -39121,12 +38855,12 @@ impl <C: TThriftClient + THQueueBrokerServiceSyncClientMarker> THQueueBrokerServ
       result.ok_or()
     }
   }
-  fn redeliver(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, messages: Vec<TMessage>) -> thrift::Result<i32> {
+  fn add_dead_letters(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, letters: Vec<TMessage>) -> thrift::Result<()> {
     (
       {
         self.increment_sequence_number();
-        let message_ident = TMessageIdentifier::new("redeliver", TMessageType::Call, self.sequence_number());
-        let call_args = HQueueBrokerServiceRedeliverArgs { queue_name, subscriber, partition_i_d, messages };
+        let message_ident = TMessageIdentifier::new("addDeadLetters", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueBrokerServiceAddDeadLettersArgs { queue_name, subscriber, partition_i_d, letters };
         self.o_prot_mut().write_message_begin(&message_ident)?;
         call_args.write_to_out_protocol(self.o_prot_mut())?;
         self.o_prot_mut().write_message_end()?;
@@ -39136,14 +38870,14 @@ impl <C: TThriftClient + THQueueBrokerServiceSyncClientMarker> THQueueBrokerServ
     {
       let message_ident = self.i_prot_mut().read_message_begin()?;
       verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
-      verify_expected_service_call("redeliver", &message_ident.name)?;
+      verify_expected_service_call("addDeadLetters", &message_ident.name)?;
       if message_ident.message_type == TMessageType::Exception {
         let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
         self.i_prot_mut().read_message_end()?;
         return Err(thrift::Error::Application(remote_error))
       }
       verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
-      let result = HQueueBrokerServiceRedeliverResult::read_from_in_protocol(self.i_prot_mut())?;
+      let result = HQueueBrokerServiceAddDeadLettersResult::read_from_in_protocol(self.i_prot_mut())?;
       self.i_prot_mut().read_message_end()?;
       result.ok_or()
     }
@@ -39171,33 +38905,6 @@ impl <C: TThriftClient + THQueueBrokerServiceSyncClientMarker> THQueueBrokerServ
       }
       verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
       let result = HQueueBrokerServiceFindDeadLettersResult::read_from_in_protocol(self.i_prot_mut())?;
-      self.i_prot_mut().read_message_end()?;
-      result.ok_or()
-    }
-  }
-  fn seek_owned(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<Vec<i16>> {
-    (
-      {
-        self.increment_sequence_number();
-        let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Call, self.sequence_number());
-        let call_args = HQueueBrokerServiceSeekOwnedArgs { queue_name, subscriber, position, partitions };
-        self.o_prot_mut().write_message_begin(&message_ident)?;
-        call_args.write_to_out_protocol(self.o_prot_mut())?;
-        self.o_prot_mut().write_message_end()?;
-        self.o_prot_mut().flush()
-      }
-    )?;
-    {
-      let message_ident = self.i_prot_mut().read_message_begin()?;
-      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
-      verify_expected_service_call("seekOwned", &message_ident.name)?;
-      if message_ident.message_type == TMessageType::Exception {
-        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
-        self.i_prot_mut().read_message_end()?;
-        return Err(thrift::Error::Application(remote_error))
-      }
-      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
-      let result = HQueueBrokerServiceSeekOwnedResult::read_from_in_protocol(self.i_prot_mut())?;
       self.i_prot_mut().read_message_end()?;
       result.ok_or()
     }
@@ -39239,12 +38946,10 @@ impl <C: TThriftClient + THQueueBrokerServiceSyncClientMarker> THQueueBrokerServ
 pub trait HQueueBrokerServiceSyncHandler {
   /// Stores a dead letter, unless one with the same subscriber, partition and id exists. Durable when it returns.
   fn handle_add_dead_letter(&self, queue_name: Text, letter: TMessage) -> thrift::Result<()>;
-  /// Pushes messages of a partition to a subscriber out of order; returns the length of the prefix that it accepted.
-  fn handle_redeliver(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, messages: Vec<TMessage>) -> thrift::Result<i32>;
+  /// Like addDeadLetter, for several letters, which keep their order. Nothing reads subscriber or partitionID, but 0.1.6 requires them.
+  fn handle_add_dead_letters(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, letters: Vec<TMessage>) -> thrift::Result<()>;
   /// Finds every subscriber's dead letter for one message in a dead-letter queue.
   fn handle_find_dead_letters(&self, queue_name: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<Vec<TKeptLetter>>;
-  /// Seeks those of the partitions that this broker owns, and returns the ones whose new checkpoints are stored.
-  fn handle_seek_owned(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<Vec<i16>>;
   /// Has messages of this broker's partitions pushed to a subscriber once more, and waits up to waitMs for all results. Messages without a
   /// result must be offered again within 10 s. With `withdraw`, those that are not in a call are given up instead.
   fn handle_offer_letters(&self, queue_name: Text, subscriber: Text, messages: Vec<TMessage>, wait_ms: i32, withdraw: bool) -> thrift::Result<TOffered>;
@@ -39263,14 +38968,11 @@ impl <H: HQueueBrokerServiceSyncHandler> HQueueBrokerServiceSyncProcessor<H> {
   fn process_add_dead_letter(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueBrokerServiceProcessFunctions::process_add_dead_letter(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
-  fn process_redeliver(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    THQueueBrokerServiceProcessFunctions::process_redeliver(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  fn process_add_dead_letters(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueBrokerServiceProcessFunctions::process_add_dead_letters(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_find_dead_letters(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueBrokerServiceProcessFunctions::process_find_dead_letters(&self.handler, incoming_sequence_number, i_prot, o_prot)
-  }
-  fn process_seek_owned(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    THQueueBrokerServiceProcessFunctions::process_seek_owned(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_offer_letters(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueBrokerServiceProcessFunctions::process_offer_letters(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -39340,13 +39042,13 @@ impl THQueueBrokerServiceProcessFunctions {
       },
     }
   }
-  pub fn process_redeliver<H: HQueueBrokerServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    let args = HQueueBrokerServiceRedeliverArgs::read_from_in_protocol(i_prot)?;
-    match handler.handle_redeliver(args.queue_name, args.subscriber, args.partition_i_d, args.messages) {
-      Ok(handler_return) => {
-        let message_ident = TMessageIdentifier::new("redeliver", TMessageType::Reply, incoming_sequence_number);
+  pub fn process_add_dead_letters<H: HQueueBrokerServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueBrokerServiceAddDeadLettersArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_add_dead_letters(args.queue_name, args.subscriber, args.partition_i_d, args.letters) {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("addDeadLetters", TMessageType::Reply, incoming_sequence_number);
         o_prot.write_message_begin(&message_ident)?;
-        let ret = HQueueBrokerServiceRedeliverResult { result_value: Some(handler_return), error: None };
+        let ret = HQueueBrokerServiceAddDeadLettersResult { error: None };
         ret.write_to_out_protocol(o_prot)?;
         o_prot.write_message_end()?;
         o_prot.flush()
@@ -39356,8 +39058,8 @@ impl THQueueBrokerServiceProcessFunctions {
           thrift::Error::User(usr_err) => {
             if usr_err.downcast_ref::<HQueueError>().is_some() {
               let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
-              let ret_err = HQueueBrokerServiceRedeliverResult{ result_value: None, error: Some(*err) };
-              let message_ident = TMessageIdentifier::new("redeliver", TMessageType::Reply, incoming_sequence_number);
+              let ret_err = HQueueBrokerServiceAddDeadLettersResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("addDeadLetters", TMessageType::Reply, incoming_sequence_number);
               o_prot.write_message_begin(&message_ident)?;
               ret_err.write_to_out_protocol(o_prot)?;
               o_prot.write_message_end()?;
@@ -39369,7 +39071,7 @@ impl THQueueBrokerServiceProcessFunctions {
                   usr_err.to_string()
                 )
               };
-              let message_ident = TMessageIdentifier::new("redeliver", TMessageType::Exception, incoming_sequence_number);
+              let message_ident = TMessageIdentifier::new("addDeadLetters", TMessageType::Exception, incoming_sequence_number);
               o_prot.write_message_begin(&message_ident)?;
               thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
               o_prot.write_message_end()?;
@@ -39377,7 +39079,7 @@ impl THQueueBrokerServiceProcessFunctions {
             }
           },
           thrift::Error::Application(app_err) => {
-            let message_ident = TMessageIdentifier::new("redeliver", TMessageType::Exception, incoming_sequence_number);
+            let message_ident = TMessageIdentifier::new("addDeadLetters", TMessageType::Exception, incoming_sequence_number);
             o_prot.write_message_begin(&message_ident)?;
             thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
             o_prot.write_message_end()?;
@@ -39390,7 +39092,7 @@ impl THQueueBrokerServiceProcessFunctions {
                 e.to_string()
               )
             };
-            let message_ident = TMessageIdentifier::new("redeliver", TMessageType::Exception, incoming_sequence_number);
+            let message_ident = TMessageIdentifier::new("addDeadLetters", TMessageType::Exception, incoming_sequence_number);
             o_prot.write_message_begin(&message_ident)?;
             thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
             o_prot.write_message_end()?;
@@ -39451,66 +39153,6 @@ impl THQueueBrokerServiceProcessFunctions {
               )
             };
             let message_ident = TMessageIdentifier::new("findDeadLetters", TMessageType::Exception, incoming_sequence_number);
-            o_prot.write_message_begin(&message_ident)?;
-            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
-            o_prot.write_message_end()?;
-            o_prot.flush()
-          },
-        }
-      },
-    }
-  }
-  pub fn process_seek_owned<H: HQueueBrokerServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    let args = HQueueBrokerServiceSeekOwnedArgs::read_from_in_protocol(i_prot)?;
-    match handler.handle_seek_owned(args.queue_name, args.subscriber, args.position, args.partitions) {
-      Ok(handler_return) => {
-        let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Reply, incoming_sequence_number);
-        o_prot.write_message_begin(&message_ident)?;
-        let ret = HQueueBrokerServiceSeekOwnedResult { result_value: Some(handler_return), error: None };
-        ret.write_to_out_protocol(o_prot)?;
-        o_prot.write_message_end()?;
-        o_prot.flush()
-      },
-      Err(e) => {
-        match e {
-          thrift::Error::User(usr_err) => {
-            if usr_err.downcast_ref::<HQueueError>().is_some() {
-              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
-              let ret_err = HQueueBrokerServiceSeekOwnedResult{ result_value: None, error: Some(*err) };
-              let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Reply, incoming_sequence_number);
-              o_prot.write_message_begin(&message_ident)?;
-              ret_err.write_to_out_protocol(o_prot)?;
-              o_prot.write_message_end()?;
-              o_prot.flush()
-            } else {
-              let ret_err = {
-                ApplicationError::new(
-                  ApplicationErrorKind::Unknown,
-                  usr_err.to_string()
-                )
-              };
-              let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Exception, incoming_sequence_number);
-              o_prot.write_message_begin(&message_ident)?;
-              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
-              o_prot.write_message_end()?;
-              o_prot.flush()
-            }
-          },
-          thrift::Error::Application(app_err) => {
-            let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Exception, incoming_sequence_number);
-            o_prot.write_message_begin(&message_ident)?;
-            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
-            o_prot.write_message_end()?;
-            o_prot.flush()
-          },
-          _ => {
-            let ret_err = {
-              ApplicationError::new(
-                ApplicationErrorKind::Unknown,
-                e.to_string()
-              )
-            };
-            let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Exception, incoming_sequence_number);
             o_prot.write_message_begin(&message_ident)?;
             thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
             o_prot.write_message_end()?;
@@ -39589,14 +39231,11 @@ impl <H: HQueueBrokerServiceSyncHandler> TProcessor for HQueueBrokerServiceSyncP
       "addDeadLetter" => {
         self.process_add_dead_letter(message_ident.sequence_number, i_prot, o_prot)
       },
-      "redeliver" => {
-        self.process_redeliver(message_ident.sequence_number, i_prot, o_prot)
+      "addDeadLetters" => {
+        self.process_add_dead_letters(message_ident.sequence_number, i_prot, o_prot)
       },
       "findDeadLetters" => {
         self.process_find_dead_letters(message_ident.sequence_number, i_prot, o_prot)
-      },
-      "seekOwned" => {
-        self.process_seek_owned(message_ident.sequence_number, i_prot, o_prot)
       },
       "offerLetters" => {
         self.process_offer_letters(message_ident.sequence_number, i_prot, o_prot)
@@ -39732,19 +39371,19 @@ impl HQueueBrokerServiceAddDeadLetterResult {
 }
 
 //
-// HQueueBrokerServiceRedeliverArgs
+// HQueueBrokerServiceAddDeadLettersArgs
 //
 
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-struct HQueueBrokerServiceRedeliverArgs {
+struct HQueueBrokerServiceAddDeadLettersArgs {
   queue_name: Text,
   subscriber: Text,
   partition_i_d: i16,
-  messages: Vec<TMessage>,
+  letters: Vec<TMessage>,
 }
 
-impl HQueueBrokerServiceRedeliverArgs {
-  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceRedeliverArgs> {
+impl HQueueBrokerServiceAddDeadLettersArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceAddDeadLettersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
     let mut f_2: Option<Text> = None;
@@ -39786,20 +39425,20 @@ impl HQueueBrokerServiceRedeliverArgs {
       i_prot.read_field_end()?;
     }
     i_prot.read_struct_end()?;
-    verify_required_field_exists("HQueueBrokerServiceRedeliverArgs.queue_name", &f_1)?;
-    verify_required_field_exists("HQueueBrokerServiceRedeliverArgs.subscriber", &f_2)?;
-    verify_required_field_exists("HQueueBrokerServiceRedeliverArgs.partition_i_d", &f_3)?;
-    verify_required_field_exists("HQueueBrokerServiceRedeliverArgs.messages", &f_4)?;
-    let ret = HQueueBrokerServiceRedeliverArgs {
+    verify_required_field_exists("HQueueBrokerServiceAddDeadLettersArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueBrokerServiceAddDeadLettersArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueBrokerServiceAddDeadLettersArgs.partition_i_d", &f_3)?;
+    verify_required_field_exists("HQueueBrokerServiceAddDeadLettersArgs.letters", &f_4)?;
+    let ret = HQueueBrokerServiceAddDeadLettersArgs {
       queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
       subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
       partition_i_d: f_3.expect("auto-generated code should have checked for presence of required fields"),
-      messages: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      letters: f_4.expect("auto-generated code should have checked for presence of required fields"),
     };
     Ok(ret)
   }
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    let struct_ident = TStructIdentifier::new("redeliver_args");
+    let struct_ident = TStructIdentifier::new("addDeadLetters_args");
     o_prot.write_struct_begin(&struct_ident)?;
     o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
     o_prot.write_bytes(&self.queue_name)?;
@@ -39810,9 +39449,9 @@ impl HQueueBrokerServiceRedeliverArgs {
     o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 3))?;
     o_prot.write_i16(self.partition_i_d)?;
     o_prot.write_field_end()?;
-    o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::List, 4))?;
-    o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, self.messages.len() as i32))?;
-    for e in &self.messages {
+    o_prot.write_field_begin(&TFieldIdentifier::new("letters", TType::List, 4))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, self.letters.len() as i32))?;
+    for e in &self.letters {
       e.write_to_out_protocol(o_prot)?;
     }
     o_prot.write_list_end()?;
@@ -39823,35 +39462,24 @@ impl HQueueBrokerServiceRedeliverArgs {
 }
 
 //
-// HQueueBrokerServiceRedeliverResult
+// HQueueBrokerServiceAddDeadLettersResult
 //
 
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-struct HQueueBrokerServiceRedeliverResult {
-  result_value: Option<i32>,
+struct HQueueBrokerServiceAddDeadLettersResult {
   error: Option<HQueueError>,
 }
 
-impl HQueueBrokerServiceRedeliverResult {
-  fn ok_or(self) -> thrift::Result<i32> {
+impl HQueueBrokerServiceAddDeadLettersResult {
+  fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
-    } else if self.result_value.is_some() {
-      Ok(self.result_value.unwrap())
     } else {
-      Err(
-        thrift::Error::Application(
-          ApplicationError::new(
-            ApplicationErrorKind::MissingResult,
-            "no result received for HQueueBrokerServiceRedeliver"
-          )
-        )
-      )
+      Ok(())
     }
   }
-  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceRedeliverResult> {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceAddDeadLettersResult> {
     i_prot.read_struct_begin()?;
-    let mut f_0: Option<i32> = None;
     let mut f_1: Option<HQueueError> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
@@ -39860,10 +39488,6 @@ impl HQueueBrokerServiceRedeliverResult {
       }
       let field_id = field_id(&field_ident)?;
       match field_id {
-        0 => {
-          let val = i_prot.read_i32()?;
-          f_0 = Some(val);
-        },
         1 => {
           let val = HQueueError::read_from_in_protocol(i_prot)?;
           f_1 = Some(val);
@@ -39875,20 +39499,14 @@ impl HQueueBrokerServiceRedeliverResult {
       i_prot.read_field_end()?;
     }
     i_prot.read_struct_end()?;
-    let ret = HQueueBrokerServiceRedeliverResult {
-      result_value: f_0,
+    let ret = HQueueBrokerServiceAddDeadLettersResult {
       error: f_1,
     };
     Ok(ret)
   }
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    let struct_ident = TStructIdentifier::new("HQueueBrokerServiceRedeliverResult");
+    let struct_ident = TStructIdentifier::new("HQueueBrokerServiceAddDeadLettersResult");
     o_prot.write_struct_begin(&struct_ident)?;
-    if let Some(fld_var) = self.result_value {
-      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::I32, 0))?;
-      o_prot.write_i32(fld_var)?;
-      o_prot.write_field_end()?
-    }
     if let Some(ref fld_var) = self.error {
       o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
       fld_var.write_to_out_protocol(o_prot)?;
@@ -40057,184 +39675,6 @@ impl HQueueBrokerServiceFindDeadLettersResult {
 }
 
 //
-// HQueueBrokerServiceSeekOwnedArgs
-//
-
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-struct HQueueBrokerServiceSeekOwnedArgs {
-  queue_name: Text,
-  subscriber: Text,
-  position: String,
-  partitions: Vec<i16>,
-}
-
-impl HQueueBrokerServiceSeekOwnedArgs {
-  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceSeekOwnedArgs> {
-    i_prot.read_struct_begin()?;
-    let mut f_1: Option<Text> = None;
-    let mut f_2: Option<Text> = None;
-    let mut f_3: Option<String> = None;
-    let mut f_4: Option<Vec<i16>> = None;
-    loop {
-      let field_ident = i_prot.read_field_begin()?;
-      if field_ident.field_type == TType::Stop {
-        break;
-      }
-      let field_id = field_id(&field_ident)?;
-      match field_id {
-        1 => {
-          let val = i_prot.read_bytes()?;
-          f_1 = Some(val);
-        },
-        2 => {
-          let val = i_prot.read_bytes()?;
-          f_2 = Some(val);
-        },
-        3 => {
-          let val = i_prot.read_string()?;
-          f_3 = Some(val);
-        },
-        4 => {
-          let list_ident = i_prot.read_list_begin()?;
-          let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
-          for _ in 0..list_ident.size {
-            let list_elem_144 = i_prot.read_i16()?;
-            val.push(list_elem_144);
-          }
-          i_prot.read_list_end()?;
-          f_4 = Some(val);
-        },
-        _ => {
-          i_prot.skip(field_ident.field_type)?;
-        },
-      };
-      i_prot.read_field_end()?;
-    }
-    i_prot.read_struct_end()?;
-    verify_required_field_exists("HQueueBrokerServiceSeekOwnedArgs.queue_name", &f_1)?;
-    verify_required_field_exists("HQueueBrokerServiceSeekOwnedArgs.subscriber", &f_2)?;
-    verify_required_field_exists("HQueueBrokerServiceSeekOwnedArgs.position", &f_3)?;
-    verify_required_field_exists("HQueueBrokerServiceSeekOwnedArgs.partitions", &f_4)?;
-    let ret = HQueueBrokerServiceSeekOwnedArgs {
-      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
-      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
-      position: f_3.expect("auto-generated code should have checked for presence of required fields"),
-      partitions: f_4.expect("auto-generated code should have checked for presence of required fields"),
-    };
-    Ok(ret)
-  }
-  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    let struct_ident = TStructIdentifier::new("seekOwned_args");
-    o_prot.write_struct_begin(&struct_ident)?;
-    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
-    o_prot.write_bytes(&self.queue_name)?;
-    o_prot.write_field_end()?;
-    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
-    o_prot.write_bytes(&self.subscriber)?;
-    o_prot.write_field_end()?;
-    o_prot.write_field_begin(&TFieldIdentifier::new("position", TType::String, 3))?;
-    o_prot.write_string(&self.position)?;
-    o_prot.write_field_end()?;
-    o_prot.write_field_begin(&TFieldIdentifier::new("partitions", TType::List, 4))?;
-    o_prot.write_list_begin(&TListIdentifier::new(TType::I16, self.partitions.len() as i32))?;
-    for e in &self.partitions {
-      o_prot.write_i16(*e)?;
-    }
-    o_prot.write_list_end()?;
-    o_prot.write_field_end()?;
-    o_prot.write_field_stop()?;
-    o_prot.write_struct_end()
-  }
-}
-
-//
-// HQueueBrokerServiceSeekOwnedResult
-//
-
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-struct HQueueBrokerServiceSeekOwnedResult {
-  result_value: Option<Vec<i16>>,
-  error: Option<HQueueError>,
-}
-
-impl HQueueBrokerServiceSeekOwnedResult {
-  fn ok_or(self) -> thrift::Result<Vec<i16>> {
-    if self.error.is_some() {
-      Err(thrift::Error::User(Box::new(self.error.unwrap())))
-    } else if self.result_value.is_some() {
-      Ok(self.result_value.unwrap())
-    } else {
-      Err(
-        thrift::Error::Application(
-          ApplicationError::new(
-            ApplicationErrorKind::MissingResult,
-            "no result received for HQueueBrokerServiceSeekOwned"
-          )
-        )
-      )
-    }
-  }
-  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceSeekOwnedResult> {
-    i_prot.read_struct_begin()?;
-    let mut f_0: Option<Vec<i16>> = None;
-    let mut f_1: Option<HQueueError> = None;
-    loop {
-      let field_ident = i_prot.read_field_begin()?;
-      if field_ident.field_type == TType::Stop {
-        break;
-      }
-      let field_id = field_id(&field_ident)?;
-      match field_id {
-        0 => {
-          let list_ident = i_prot.read_list_begin()?;
-          let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
-          for _ in 0..list_ident.size {
-            let list_elem_145 = i_prot.read_i16()?;
-            val.push(list_elem_145);
-          }
-          i_prot.read_list_end()?;
-          f_0 = Some(val);
-        },
-        1 => {
-          let val = HQueueError::read_from_in_protocol(i_prot)?;
-          f_1 = Some(val);
-        },
-        _ => {
-          i_prot.skip(field_ident.field_type)?;
-        },
-      };
-      i_prot.read_field_end()?;
-    }
-    i_prot.read_struct_end()?;
-    let ret = HQueueBrokerServiceSeekOwnedResult {
-      result_value: f_0,
-      error: f_1,
-    };
-    Ok(ret)
-  }
-  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
-    let struct_ident = TStructIdentifier::new("HQueueBrokerServiceSeekOwnedResult");
-    o_prot.write_struct_begin(&struct_ident)?;
-    if let Some(ref fld_var) = self.result_value {
-      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
-      o_prot.write_list_begin(&TListIdentifier::new(TType::I16, fld_var.len() as i32))?;
-      for e in fld_var {
-        o_prot.write_i16(*e)?;
-      }
-      o_prot.write_list_end()?;
-      o_prot.write_field_end()?
-    }
-    if let Some(ref fld_var) = self.error {
-      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
-      fld_var.write_to_out_protocol(o_prot)?;
-      o_prot.write_field_end()?
-    }
-    o_prot.write_field_stop()?;
-    o_prot.write_struct_end()
-  }
-}
-
-//
 // HQueueBrokerServiceOfferLettersArgs
 //
 
@@ -40274,8 +39714,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_146 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_146);
+            let list_elem_144 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_144);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

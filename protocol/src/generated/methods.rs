@@ -93,7 +93,6 @@ methods! {
     InterruptMessage = "interruptMessage" InterruptMessageArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: id: TMessageID, 5: dry_run: bool) -> TInterrupted;
     InterruptKey = "interruptKey" InterruptKeyArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: key: Vec<u8>, 4: dry_run: bool) -> TInterrupted;
     ResumeMessage = "resumeMessage" ResumeMessageArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: id: TMessageID) -> TEndedWaits;
-    ListTopicJobs = "listTopicJobs" ListTopicJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: topic: Vec<u8>, 4: limit: i32) -> TJobs;
     SelectJobs = "selectJobs" SelectJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector, 4: limit: i32) -> TJobs;
     SkipJobs = "skipJobs" SkipJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector, 4: dry_run: bool) -> TSkippedJobs;
     ResumeJobs = "resumeJobs" ResumeJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector) -> TEndedWaits;
@@ -104,8 +103,7 @@ methods! {
     RetryJobs = "retryJobs" RetryJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector, 4: cursor: String, 5: dry_run: bool) -> TChangedJobs;
     ListJobsByState = "listJobsByState" ListJobsByStateArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: state: String, 4: selector: TJobSelector, 5: cursor: String, 6: limit: i32) -> TJobPage;
     AddDeadLetter = "addDeadLetter" AddDeadLetterArgs(1: queue_name: Vec<u8>, 2: letter: TMessage) -> ();
-    Redeliver = "redeliver" RedeliverArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: messages: Vec<TMessage>) -> i32;
+    AddDeadLetters = "addDeadLetters" AddDeadLettersArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: letters: Vec<TMessage>) -> ();
     FindDeadLetters = "findDeadLetters" FindDeadLettersArgs(1: queue_name: Vec<u8>, 2: partition: i16, 3: id: TMessageID) -> Vec<TKeptLetter>;
-    SeekOwned = "seekOwned" SeekOwnedArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: position: String, 4: partitions: Vec<i16>) -> Vec<i16>;
     OfferLetters = "offerLetters" OfferLettersArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: messages: Vec<TMessage>, 4: wait_ms: i32, 5: withdraw: bool) -> TOffered;
 }

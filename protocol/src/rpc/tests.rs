@@ -302,8 +302,6 @@ same_bytes! {
         InterruptKeyArgs(queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> TInterrupted;
     ResumeMessage resume_message handle_resume_message
         ResumeMessageArgs(queue_name: Text, subscriber: Text, partition: i16, id: TMessageID) -> TEndedWaits;
-    ListTopicJobs list_topic_jobs handle_list_topic_jobs
-        ListTopicJobsArgs(queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> TJobs;
     SelectJobs select_jobs handle_select_jobs
         SelectJobsArgs(queue_name: Text, subscriber: Text, selector: TJobSelector, limit: i32) -> TJobs;
     SkipJobs skip_jobs handle_skip_jobs
@@ -328,12 +326,10 @@ same_bytes! {
 same_bytes! {
     HQueueBrokerServiceSyncClient, HQueueBrokerServiceSyncHandler, HQueueBrokerServiceSyncProcessor:
     AddDeadLetter add_dead_letter handle_add_dead_letter AddDeadLetterArgs(queue_name: Text, letter: TMessage) -> ();
-    Redeliver redeliver handle_redeliver
-        RedeliverArgs(queue_name: Text, subscriber: Text, partition: i16, messages: Vec<TMessage>) -> i32;
+    AddDeadLetters add_dead_letters handle_add_dead_letters
+        AddDeadLettersArgs(queue_name: Text, subscriber: Text, partition: i16, letters: Vec<TMessage>) -> ();
     FindDeadLetters find_dead_letters handle_find_dead_letters
         FindDeadLettersArgs(queue_name: Text, partition: i16, id: TMessageID) -> Vec<TKeptLetter>;
-    SeekOwned seek_owned handle_seek_owned
-        SeekOwnedArgs(queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> Vec<i16>;
     OfferLetters offer_letters handle_offer_letters
         OfferLettersArgs(queue_name: Text, subscriber: Text, messages: Vec<TMessage>, wait_ms: i32, withdraw: bool) -> TOffered;
 }

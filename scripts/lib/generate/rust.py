@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from reader import NOTICE, Field, Idl, IdlError, Method, Type, snake_case
 
 _TYPES = {"void": "()", "string": "String", "binary": "Vec<u8>", "list": "Vec", "map": "BTreeMap"}
-# The structs of the arguments were released with these names for their fields.
+# Shorter names for these fields in the structs of the arguments.
 _ARGUMENT_NAMES = {"partitionID": "partition", "messageScan": "scan", "tMessage": "message", "tMessages": "messages"}
 
 

@@ -1058,12 +1058,6 @@ export const RESUME_MESSAGE_ARGS_SUBSCRIBER = 2;
 export const RESUME_MESSAGE_ARGS_PARTITION_ID = 3;
 export const RESUME_MESSAGE_ARGS_ID = 4;
 
-// The arguments of listTopicJobs
-export const LIST_TOPIC_JOBS_ARGS_QUEUE_NAME = 1;
-export const LIST_TOPIC_JOBS_ARGS_SUBSCRIBER = 2;
-export const LIST_TOPIC_JOBS_ARGS_TOPIC = 3;
-export const LIST_TOPIC_JOBS_ARGS_LIMIT = 4;
-
 // The arguments of selectJobs
 export const SELECT_JOBS_ARGS_QUEUE_NAME = 1;
 export const SELECT_JOBS_ARGS_SUBSCRIBER = 2;
@@ -1125,22 +1119,16 @@ export const LIST_JOBS_BY_STATE_ARGS_LIMIT = 6;
 export const ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;
 export const ADD_DEAD_LETTER_ARGS_LETTER = 2;
 
-// The arguments of redeliver
-export const REDELIVER_ARGS_QUEUE_NAME = 1;
-export const REDELIVER_ARGS_SUBSCRIBER = 2;
-export const REDELIVER_ARGS_PARTITION_ID = 3;
-export const REDELIVER_ARGS_MESSAGES = 4;
+// The arguments of addDeadLetters
+export const ADD_DEAD_LETTERS_ARGS_QUEUE_NAME = 1;
+export const ADD_DEAD_LETTERS_ARGS_SUBSCRIBER = 2;
+export const ADD_DEAD_LETTERS_ARGS_PARTITION_ID = 3;
+export const ADD_DEAD_LETTERS_ARGS_LETTERS = 4;
 
 // The arguments of findDeadLetters
 export const FIND_DEAD_LETTERS_ARGS_QUEUE_NAME = 1;
 export const FIND_DEAD_LETTERS_ARGS_PARTITION_ID = 2;
 export const FIND_DEAD_LETTERS_ARGS_ID = 3;
-
-// The arguments of seekOwned
-export const SEEK_OWNED_ARGS_QUEUE_NAME = 1;
-export const SEEK_OWNED_ARGS_SUBSCRIBER = 2;
-export const SEEK_OWNED_ARGS_POSITION = 3;
-export const SEEK_OWNED_ARGS_PARTITIONS = 4;
 
 // The arguments of offerLetters
 export const OFFER_LETTERS_ARGS_QUEUE_NAME = 1;

@@ -127,12 +127,6 @@ impl Filter<TJobs> for rpc::ListJobsArgs {
     }
 }
 
-impl Filter<TJobs> for rpc::ListTopicJobsArgs {
-    fn filter(&self, principal: &Principal, jobs: &mut TJobs) {
-        hide_job_contents(principal, &self.queue_name, jobs);
-    }
-}
-
 impl Filter<TJobs> for rpc::SelectJobsArgs {
     fn filter(&self, principal: &Principal, jobs: &mut TJobs) {
         hide_job_contents(principal, &self.queue_name, jobs);

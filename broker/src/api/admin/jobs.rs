@@ -55,11 +55,6 @@ impl JobLists {
         self.list_everywhere(context, question(&args.queue_name, &args.subscriber, args.limit)?).await
     }
 
-    pub async fn list_topic(&self, context: RequestContext, args: rpc::ListTopicJobsArgs) -> Result<TJobs, Refusal> {
-        let all = question(&args.queue_name, &args.subscriber, args.limit)?;
-        self.list_everywhere(context, ReadJobs { selector: JobSelector::new(Some(cut(&args.topic)), None), ..all }).await
-    }
-
     pub async fn select(&self, context: RequestContext, args: rpc::SelectJobsArgs) -> Result<TJobs, Refusal> {
         let all = question(&args.queue_name, &args.subscriber, args.limit)?;
         let selector = read_selector(args.selector)?;

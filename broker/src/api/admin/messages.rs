@@ -128,8 +128,8 @@ impl MessageAdmin {
         if letters.iter().any(|letter| letter.subscriber.as_ref() == Some(&args.subscriber)) {
             return not_sent("it is a dead letter, so redrive it");
         }
-        match Commands(&worker).redeliver(slice, false).await {
-            Ok(accepted) => Ok(TResent::new(accepted > 0, accepted == 0, None)),
+        match Commands(&worker).resend(slice).await {
+            Ok(is_accepted) => Ok(TResent::new(is_accepted, !is_accepted, None)),
             Err(Unaccepted::Failed(error)) => Ok(TResent::new(false, false, error)),
             Err(Unaccepted::Untried(why)) => Err(wrong_state(format!("message {id} cannot be delivered now: {why}"))),
         }
@@ -202,9 +202,9 @@ impl MessageAdmin {
         self.dead_letters.add(context.origin, &letters, vec![args.letter]).await
     }
 
-    pub async fn add_dead_letters(&self, context: RequestContext, args: rpc::RedeliverArgs) -> Result<(), Refusal> {
+    pub async fn add_dead_letters(&self, context: RequestContext, args: rpc::AddDeadLettersArgs) -> Result<(), Refusal> {
         let letters = self.broker.registry.find(&args.queue_name).await?;
-        self.dead_letters.add(context.origin, &letters, args.messages).await
+        self.dead_letters.add(context.origin, &letters, args.letters).await
     }
 
     pub async fn remove_accepted(&self, context: RequestContext, accepted: RemoveAccepted) -> Result<(), Refusal> {

@@ -1377,14 +1377,6 @@ const (
 	ResumeMessageArgsID          = 4
 )
 
-// The arguments of listTopicJobs
-const (
-	ListTopicJobsArgsQueueName  = 1
-	ListTopicJobsArgsSubscriber = 2
-	ListTopicJobsArgsTopic      = 3
-	ListTopicJobsArgsLimit      = 4
-)
-
 // The arguments of selectJobs
 const (
 	SelectJobsArgsQueueName  = 1
@@ -1466,12 +1458,12 @@ const (
 	AddDeadLetterArgsLetter    = 2
 )
 
-// The arguments of redeliver
+// The arguments of addDeadLetters
 const (
-	RedeliverArgsQueueName   = 1
-	RedeliverArgsSubscriber  = 2
-	RedeliverArgsPartitionID = 3
-	RedeliverArgsMessages    = 4
+	AddDeadLettersArgsQueueName   = 1
+	AddDeadLettersArgsSubscriber  = 2
+	AddDeadLettersArgsPartitionID = 3
+	AddDeadLettersArgsLetters     = 4
 )
 
 // The arguments of findDeadLetters
@@ -1479,14 +1471,6 @@ const (
 	FindDeadLettersArgsQueueName   = 1
 	FindDeadLettersArgsPartitionID = 2
 	FindDeadLettersArgsID          = 3
-)
-
-// The arguments of seekOwned
-const (
-	SeekOwnedArgsQueueName  = 1
-	SeekOwnedArgsSubscriber = 2
-	SeekOwnedArgsPosition   = 3
-	SeekOwnedArgsPartitions = 4
 )
 
 // The arguments of offerLetters

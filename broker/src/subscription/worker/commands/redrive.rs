@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::Commands;
 use super::retry::is_letter_of_cancelled;
-use crate::subscription::outcome::{Redelivered, Unaccepted};
+use crate::subscription::outcome::Unaccepted;
 use crate::subscription::worker::state::WorkerState;
 
 /// How long redelivered messages wait for an endpoint that does not answer. It is well below a client's timeout of 30 s.
@@ -47,31 +47,23 @@ impl Commands<'_> {
         Offered { is_moving: results.len() < ids.len() && self.is_moving(), results }
     }
 
-    /// Sends these messages once more. Returns how many were accepted, counted from the first, or why the first was not.
+    /// Sends one finished message once more. Returns whether it was accepted.
     ///
-    /// Returns 0 while the first is running or waiting. The caller then has to repeat the request within a few seconds.
-    pub async fn redeliver(&self, slice: StoredSlice, are_letters: bool) -> Redelivered {
-        let ids = ids_of(&slice);
+    /// Returns false while it is running or waiting. The caller then has to repeat the request within a few seconds.
+    pub async fn resend(&self, message: StoredSlice) -> Result<bool, Unaccepted> {
+        let id = message.first;
         let deadline = Instant::now() + REDELIVERY_PATIENCE;
         loop {
-            self.submit(slice.clone(), are_letters, Instant::now() >= deadline);
-            self.0.command_signal.wait_until(Instant::now() + REDELIVERY_POLL, || self.has_result(slice.first)).await;
-            if self.has_result(slice.first) || self.is_moving() {
+            self.submit(message.clone(), false, Instant::now() >= deadline);
+            self.0.command_signal.wait_until(Instant::now() + REDELIVERY_POLL, || self.has_result(id)).await;
+            if self.has_result(id) || self.is_moving() {
                 break;
             }
         }
         self.0.update(|state| {
-            let details = state.delivery.details();
-            if let Some(Err(why)) = details.redriven(slice.first) {
-                // After a failed batch, the caller asks about each message alone.
-                if ids.len() == 1 || !matches!(why, Unaccepted::Failed(_)) {
-                    state.handle(Event::ResultsTaken(&[slice.first]));
-                }
-                return Err(why);
-            }
-            let accepted: Vec<MessageId> = ids.into_iter().take_while(|id| details.redriven(*id) == Some(Ok(()))).collect();
-            state.handle(Event::ResultsTaken(&accepted));
-            Ok(accepted.len().try_into().unwrap_or(u32::MAX))
+            let Some(result) = state.delivery.details().redriven(id) else { return Ok(false) };
+            state.handle(Event::ResultsTaken(&[id]));
+            result.map(|()| true)
         })
     }
 

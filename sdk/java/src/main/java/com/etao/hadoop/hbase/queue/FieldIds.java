@@ -1062,12 +1062,6 @@ final class FieldIds {
   static final int RESUME_MESSAGE_ARGS_PARTITION_ID = 3;
   static final int RESUME_MESSAGE_ARGS_ID = 4;
 
-  // The arguments of listTopicJobs
-  static final int LIST_TOPIC_JOBS_ARGS_QUEUE_NAME = 1;
-  static final int LIST_TOPIC_JOBS_ARGS_SUBSCRIBER = 2;
-  static final int LIST_TOPIC_JOBS_ARGS_TOPIC = 3;
-  static final int LIST_TOPIC_JOBS_ARGS_LIMIT = 4;
-
   // The arguments of selectJobs
   static final int SELECT_JOBS_ARGS_QUEUE_NAME = 1;
   static final int SELECT_JOBS_ARGS_SUBSCRIBER = 2;
@@ -1129,22 +1123,16 @@ final class FieldIds {
   static final int ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;
   static final int ADD_DEAD_LETTER_ARGS_LETTER = 2;
 
-  // The arguments of redeliver
-  static final int REDELIVER_ARGS_QUEUE_NAME = 1;
-  static final int REDELIVER_ARGS_SUBSCRIBER = 2;
-  static final int REDELIVER_ARGS_PARTITION_ID = 3;
-  static final int REDELIVER_ARGS_MESSAGES = 4;
+  // The arguments of addDeadLetters
+  static final int ADD_DEAD_LETTERS_ARGS_QUEUE_NAME = 1;
+  static final int ADD_DEAD_LETTERS_ARGS_SUBSCRIBER = 2;
+  static final int ADD_DEAD_LETTERS_ARGS_PARTITION_ID = 3;
+  static final int ADD_DEAD_LETTERS_ARGS_LETTERS = 4;
 
   // The arguments of findDeadLetters
   static final int FIND_DEAD_LETTERS_ARGS_QUEUE_NAME = 1;
   static final int FIND_DEAD_LETTERS_ARGS_PARTITION_ID = 2;
   static final int FIND_DEAD_LETTERS_ARGS_ID = 3;
-
-  // The arguments of seekOwned
-  static final int SEEK_OWNED_ARGS_QUEUE_NAME = 1;
-  static final int SEEK_OWNED_ARGS_SUBSCRIBER = 2;
-  static final int SEEK_OWNED_ARGS_POSITION = 3;
-  static final int SEEK_OWNED_ARGS_PARTITIONS = 4;
 
   // The arguments of offerLetters
   static final int OFFER_LETTERS_ARGS_QUEUE_NAME = 1;
