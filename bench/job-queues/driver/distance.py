@@ -20,7 +20,7 @@ Figures = Iterator[tuple[str, float]]
 WORKERS = 200
 # A process for each worker would need gigabytes.
 WORKER_PROCESSES = 10
-# Version 0.1.5 needs most of this.
+# A slow broker must still finish, so that its figures can be reported.
 ATTACH_SECONDS = 120
 # Each waits for its answer, so this many can offer 500 lookups per second while one takes up to 80 ms.
 POLLERS = 40
