@@ -197,8 +197,8 @@ impl HQueue {
 
     /// A client for an address that a broker has named. It uses only connections that lead to the given cluster.
     pub(crate) fn client_to(&self, address: &str, cluster: Arc<Identity>) -> Arc<RpcClient> {
-        let (mut owners, key) = (self.sharing.owners.lock(), cluster.cluster.clone().map(|id| (address.to_owned(), id)));
-        if let Some(shared) = key.as_ref().and_then(|key| owners.get(key)?.upgrade()) {
+        let (mut owners, key) = (self.sharing.owners.lock(), (address.to_owned(), cluster.0.clone()));
+        if let Some(shared) = owners.get(&key).and_then(Weak::upgrade) {
             shared.reorder_replies();
             return shared;
         }
@@ -208,7 +208,7 @@ impl HQueue {
         client.ping_idle_connections();
         client.leave_silent_brokers(SILENCE);
         owners.retain(|_, client| client.strong_count() > 0);
-        owners.extend(key.map(|key| (key, Arc::downgrade(&client))));
+        owners.insert(key, Arc::downgrade(&client));
         client
     }
 

@@ -77,7 +77,7 @@ async fn one_bad_message_fails_its_batch_and_the_rest_goes_on() {
     assert_eq!(good.unwrap().partition, 1);
     let huge = producer.put(Target::Any, NewMessage::new("t", vec![0; 17 << 20])).await;
     assert!(matches!(huge, Err(Error::Invalid(_))));
-    producer.close().await.unwrap();
+    assert_eq!(producer.close().await.unwrap_err().code(), Some(ErrorCode::Invalid));
     assert_eq!(producer.put(Target::Any, NewMessage::new("t", "v")).await, Err(Error::Closed));
     broker.stop().await;
 }

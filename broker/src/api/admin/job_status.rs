@@ -76,7 +76,6 @@ impl JobStatuses {
                 };
                 id
             }
-            _ => return Err(Refusal::invalid("this kind of job id is not supported")),
         };
         let outcome = self.of_message(queue, job.partition(), id, subscriber).await?;
         match &outcome.unavailable {

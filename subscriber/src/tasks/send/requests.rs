@@ -70,7 +70,7 @@ async fn exchange(client: &RpcClient, queue: &Queue, call: &Call) -> Result<Outc
     for (job, options) in call.jobs.iter().filter_map(|job| Some((job, job.options.as_deref()?))) {
         // The broker places a key, because it recognizes a repeat even after partitions were added.
         let partition = job.tries.partition.filter(|_| job.key.is_none());
-        let mut request = queue.encode(std::slice::from_ref(&job.message), None, PutArgs::extra_for(options))?;
+        let request = queue.encode(std::slice::from_ref(&job.message), None, PutArgs::extra_for(options))?;
         request.write_request(&mut args, partition, options);
         namings.extend(options.naming.as_deref().cloned());
     }

@@ -58,7 +58,7 @@ impl Declared {
     fn read(settings: Settings, max_message_bytes: usize) -> Result<Self, PlanError> {
         let as_typed = |text: &str| Ok(text.to_owned());
         let mut given = Given::new(settings)?;
-        let naming = Naming {
+        let mut naming = Naming {
             name: given.parse("name", as_typed)?.unwrap_or_default(),
             cron: given.parse("cron", as_typed)?,
             time_zone: given.parse("time-zone", as_typed)?,
