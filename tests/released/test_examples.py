@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
+
 from release import RELEASE, ROOT, TARGET, SuiteFailed, run_suite, uses_maven
 from rustc import compile_tests
 
@@ -113,13 +114,11 @@ def test_go(tmp_path: Path) -> None:
     run_in(tmp_path, "go", "test", "-C", "sdk/go", "-race", "-buildvcs=false", "-count=1", ".")
 
 
-@pytest.mark.xdist_group("typescript")
-@pytest.mark.parametrize("name", ["package", "frameworks"])
-def test_typescript(tmp_path: Path, name: str) -> None:
-    files = (f"{name}.test.ts", "manual.ts", "postgres.ts", "support.ts")
+def test_typescript(tmp_path: Path) -> None:
+    files = ("package.test.ts", "frameworks.test.ts", "manual.ts", "postgres.ts", "support.ts")
     copy_tree(tmp_path, without="sdk/typescript/tests/*.test.ts", taking=tuple(f"sdk/typescript/tests/{file}" for file in files))
     # That test lists all exports, and is not about an example.
-    run_in(tmp_path, "sdk/typescript/test", name, NODE_OPTIONS="--test-skip-pattern=import.and.require")
+    run_in(tmp_path, "sdk/typescript/test", NODE_OPTIONS="--test-skip-pattern=import.and.require")
 
 
 def test_rust(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 import re
 
 import pytest
+
 from release import RELEASE, run_suite, uses_maven
 
 TESTS = [

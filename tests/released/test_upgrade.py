@@ -17,8 +17,9 @@ from typing import Any
 import pytest
 from cluster import run_zookeeper
 from postgres import Postgres
-from release import NEW_BIN, OLD_BIN, RELEASE
 from support import TIMEOUT, wait
+
+from release import NEW_BIN, OLD_BIN, RELEASE
 
 BROKERS = 3
 # Enough keys that every partition has some.
@@ -112,7 +113,9 @@ def start(command: list[Any], log: Path, stack: ExitStack, **variables: str) -> 
     """Starts a program in the directory of its log. It is killed after the test, whose report shows the end of the log."""
     stack.callback(lambda: print(f"== {log}", *log.read_text().splitlines()[-30:], sep="\n"))
     with log.open("w") as output:
-        process = subprocess.Popen(command, cwd=log.parent, env=ENVIRONMENT | variables, stdin=subprocess.PIPE, stdout=output, stderr=output)
+        process = subprocess.Popen(
+            command, cwd=log.parent, env=ENVIRONMENT | variables, stdin=subprocess.PIPE, stdout=output, stderr=output
+        )
     stack.enter_context(process)
     stack.callback(process.kill)
     return process
