@@ -1,5 +1,6 @@
 //! The data of commit 79ac601a opens with nothing missing. `tests/postgres` includes this file too.
 
+use std::fs;
 use std::path::Path;
 
 use hqueue_protocol::generated::TRegistration;
@@ -41,6 +42,7 @@ pub(crate) fn assert_opens(archive: &str, restore: impl FnOnce(&Path) -> Setup) 
     };
 
     let mut early = open(offset);
+    assert_eq!(fs::read_to_string(early.broker.data().join("format")).unwrap(), "9\n");
     wait_for_lag(&early, "orders", 1);
     for job in READY {
         wait_for_state(&early, &expected, "jobs", job, "queued");

@@ -1,4 +1,4 @@
-//! Data in format versions 1 to 4 opens with nothing missing.
+//! The data of each release and of the format versions 1 to 4 opens with nothing missing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use hqueue_storage::file_queue::FileQueue;
 use hqueue_tests::cluster::{SESSION, fresh_root, shared_zookeeper};
-use hqueue_tests::{Broker, Hand, Meeting, Setup, run};
+use hqueue_tests::{Broker, Hand, Meeting, PATIENCE, Setup, run, wait};
 use serde_json::{Value, json};
 
 use crate::opened::{Opened, assert_contains, fixture, unpack, unpack_timed};
@@ -189,7 +189,24 @@ fn segments_are_completed_from_the_journal() {
         let values: Vec<_> = output(&broker, &["scan", &queue]).iter().map(|message| message["value"].clone()).collect();
         assert_eq!(values, (0..count).map(|number| json!(number.to_string())).collect::<Vec<_>>(), "{queue}");
     }
-    assert!(!broker.data().join("format").exists(), "the directory is back at version 1");
+    assert_eq!(fs::read_to_string(broker.data().join("format")).unwrap(), "9\n");
+}
+
+#[test]
+fn a_copy_without_its_journal_is_noticed_before_and_after_a_start() {
+    let dir = unpack("v2/power-failure.tar.gz");
+    let data = dir.path().join("data");
+    fs::remove_dir_all(data.join("queues/.journal")).unwrap();
+    let assert_noticed = || {
+        let report = run(["verify", data.to_str().unwrap()], b"");
+        assert!(report.code == Some(1) && report.to_string().contains(".journal is missing"), "{report}");
+    };
+    assert_noticed();
+    let mut broker = Broker::prepared(Setup { data: Some(data.clone()), ..Setup::default() });
+    broker.launch();
+    wait("the broker reports the journal", PATIENCE, || broker.log().contains(".journal is missing"));
+    broker.kill();
+    assert_noticed();
 }
 
 #[test]
@@ -201,7 +218,7 @@ fn compressed_blocks_are_read() {
         assert_eq!(values, (0..300).map(|number| json!(format!("{number:0>1000}"))).collect::<Vec<_>>(), "{archive}");
         assert_eq!(output(&broker, &["describe", "mixed"])[0]["compression"], "zstd");
         broker.stop();
-        assert_eq!(fs::read_to_string(broker.data().join("format")).unwrap(), "3\n");
+        assert_eq!(fs::read_to_string(broker.data().join("format")).unwrap(), "9\n");
     }
 }
 

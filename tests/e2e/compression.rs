@@ -32,7 +32,7 @@ fn a_change_applies_to_new_messages_and_survives_a_restart() {
     };
     let mut broker = Broker::start();
     broker.create("q", 1);
-    assert!(is_stored_plain(&broker, "a") && !broker.data().join("format").exists());
+    assert!(is_stored_plain(&broker, "a"));
     broker.run(&["alter", "q", "--compression", "zstd"]).text();
     assert!(!is_stored_plain(&broker, "b"));
     broker.kill();

@@ -49,9 +49,9 @@ fn a_broker_does_not_start_on_a_locked_or_newer_directory() {
     let start = || run(["standalone", "--listen", "127.0.0.1:0", "--data", data.to_str().unwrap()], b"");
     start().refused(1, &[&format!("pid {}", broker.pid())]);
     broker.stop();
-    fs::write(data.join("format"), "9\n").unwrap();
-    start().refused(1, &["format version 9"]);
-    verify(&broker, &[]).refused(1, &["format version 9"]);
+    fs::write(data.join("format"), "10\n").unwrap();
+    start().refused(1, &["format version 10"]);
+    verify(&broker, &[]).refused(1, &["format version 10"]);
 }
 
 #[test]

@@ -234,14 +234,13 @@ fn a_queue_that_is_adopted_from_a_backup_finds_its_names_under_every_count() {
     let dir = tempfile::tempdir().unwrap();
     let copy = dir.path().join("copy");
     broker.run(&["backup", copy.to_str().unwrap()]).text();
-    assert_eq!(fs::read_to_string(copy.join("format")).unwrap(), "05\n");
+    assert_eq!(fs::read_to_string(copy.join("format")).unwrap(), "09\n");
 
     let mut other = Broker::start();
     fs::rename(copy.join("queues/q"), other.data().join("queues/q")).unwrap();
     other.run(&["create", "q", "--partitions=7", "--ttl=1d", "--adopt"]).text();
     assert_eq!(pending(&other, &[]), pending(&broker, &[]));
     other.stop();
-    assert_eq!(fs::read_to_string(other.data().join("format")).unwrap(), "5\n");
     other.restart();
     for key in keys {
         assert_eq!(put_named(&other, key, &["--every=1d"])["replaced"], true, "{key}");

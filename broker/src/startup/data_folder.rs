@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use hqueue_storage::backup;
 use hqueue_storage::data_format::{self, BROKER_NAME_FILE};
-use hqueue_storage::disk::RealDisk;
+use hqueue_storage::disk::{RealDisk, is_no_space};
 use uuid::Uuid;
 
 /// How long a start waits for the lock: a process that was just stopped may still be exiting.
@@ -31,8 +31,7 @@ pub enum DataFolderError {
 }
 
 impl DataFolder {
-    /// Creates the directory if needed, locks it and brings it to the current format version. Fails on a newer version, and on
-    /// a damaged backup.
+    /// Creates the directory if needed, and locks it. Fails on an unknown format version, and on a damaged backup.
     pub fn open(path: &Path) -> Result<Self, DataFolderError> {
         let failed = |error| DataFolderError::Io { path: path.to_owned(), error };
         fs::create_dir_all(path).map_err(failed)?;
@@ -40,11 +39,16 @@ impl DataFolder {
         data_format::check(&RealDisk, path).and_then(|_| backup::check_before_start(&RealDisk, path)).map_err(failed)?;
         let folder = Self { path: path.to_owned(), _lock: lock(path)? };
         backup::discard_list(&RealDisk, path).map_err(failed)?;
-        if data_format::check(&RealDisk, path).map_err(failed)? < data_format::VERSION {
-            folder.broker_name()?;
-            data_format::upgrade(&RealDisk, path, data_format::VERSION).map_err(failed)?;
-        }
         Ok(folder)
+    }
+
+    /// Raises the format version for a shared store. The local log does that in its own migration.
+    pub fn upgrade_format(&self) -> Result<(), DataFolderError> {
+        match data_format::upgrade(&RealDisk, &self.path) {
+            // Every version describes such a directory, so this can wait for the next start.
+            Err(error) if is_no_space(&error) => Ok(()),
+            upgraded => upgraded.map_err(|error| DataFolderError::Io { path: self.path.clone(), error }),
+        }
     }
 
     #[must_use]
@@ -107,7 +111,7 @@ impl DataFolder {
     pub fn broker_name(&self) -> Result<String, DataFolderError> {
         let path = self.path.join(BROKER_NAME_FILE);
         let failed = |error| DataFolderError::Io { path: path.clone(), error };
-        // An upgrade appends a line that is not UTF-8.
+        // The name is the first line. A second one may follow, which is not UTF-8.
         match fs::read(&path).map(|bytes| String::from_utf8_lossy(&bytes).trim().lines().next().unwrap_or_default().to_owned()) {
             Ok(name) if !name.trim().is_empty() => return Ok(name.trim().to_owned()),
             Ok(_) => {}
@@ -186,18 +190,13 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_keeps_the_name_and_locks_out_older_releases() {
+    fn an_upgrade_raises_the_version_and_keeps_a_name_with_a_fence_line() {
         let dir = tempfile::tempdir().unwrap();
         let folder = DataFolder::open(dir.path()).unwrap();
-        let name = folder.broker_name().unwrap();
-        // How the first release reads the name. It exits on any error but NotFound.
-        let first_release = || fs::read_to_string(dir.path().join("broker-name")).map_err(|error| error.kind());
-        assert_eq!(first_release(), Ok(name.clone()));
-        data_format::upgrade(&RealDisk, dir.path(), 9).unwrap();
-        assert_eq!(first_release(), Err(io::ErrorKind::InvalidData));
-        assert_eq!(folder.broker_name().unwrap(), name);
-        drop(folder);
-        assert!(DataFolder::open(dir.path()).unwrap_err().to_string().contains("format version 9"));
+        fs::write(dir.path().join(BROKER_NAME_FILE), b"one\n\xff Keep this line\n").unwrap();
+        folder.upgrade_format().unwrap();
+        assert_eq!(data_format::check(&RealDisk, dir.path()).unwrap(), data_format::VERSION);
+        assert_eq!(folder.broker_name().unwrap(), "one");
     }
 
     #[test]

@@ -65,6 +65,9 @@ impl Stores {
             #[cfg(not(feature = "postgres"))]
             Backend::Postgres(postgres) => match postgres.url {},
         };
+        if !matches!(config.backend, Backend::Log(_)) {
+            folder.upgrade_format()?;
+        }
         Ok(Self { metadata, zookeeper, store, cluster_id })
     }
 }

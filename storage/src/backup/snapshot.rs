@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use super::file::PinnedFile;
 use super::list::{FileList, LIST_FILE, ListedFile};
-use crate::data_format::{self, FORMAT_FILE, INCOMPLETE_BACKUP, LISTED_BACKUP};
-use crate::disk::Disk;
+use crate::data_format::{FORMAT_FILE, INCOMPLETE_BACKUP, LISTED_BACKUP, VERSION};
 
 /// A piece of one file. An empty file has one empty part.
 #[derive(Debug)]
@@ -40,14 +39,11 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Adds the list of files and the format version. That is read after `files` were pinned, so it covers everything in them.
-    pub fn new(disk: &dyn Disk, data: &Path, files: Vec<PinnedFile>) -> io::Result<Self> {
-        Self::without_queues(disk, data, files, Vec::new())
-    }
-
-    /// Like [`new`](Self::new), and records the names of the queues that `files` leaves out.
-    pub fn without_queues(disk: &dyn Disk, data: &Path, files: Vec<PinnedFile>, skipped_queues: Vec<String>) -> io::Result<Self> {
-        let version = format!("{LISTED_BACKUP}{}\n", data_format::without_journal(disk, data)?);
+    /// Adds the list of files and the format version. The list also names the queues that `files` leaves out.
+    ///
+    /// The version is always the current one: pinned queues are migrated, and need no journal.
+    pub fn new(data: &Path, files: Vec<PinnedFile>, skipped_queues: Vec<String>) -> io::Result<Self> {
+        let version = format!("{LISTED_BACKUP}{VERSION}\n");
         let mut list = FileList { skipped_queues, files: Vec::new() };
         for file in &files {
             list.files.push(ListedFile { path: relative(data, &file.path)?, len: file.len, checksum: 0 });

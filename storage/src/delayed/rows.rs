@@ -95,11 +95,6 @@ impl State {
         i64::try_from(self.next_sequence >> 16).unwrap_or(NEVER)
     }
 
-    /// Whether an encoded state says that a named put is pending.
-    pub(crate) fn has_names(state: &[u8]) -> bool {
-        state.first() == Some(&WITH_NAMES)
-    }
-
     pub(crate) fn decode(partition: i16, mut bytes: &[u8]) -> Option<Self> {
         let version = bytes.try_get_u8().ok().filter(|version| [WITHOUT_NAMES, WITH_NAMES].contains(version))?;
         let mut state = Self {

@@ -29,8 +29,8 @@ pub use real::RealDisk;
 pub use reserve::Reserve;
 #[cfg(any(test, feature = "testing"))]
 pub use simulated::{PowerCut, SimulatedDisk};
-pub use whole::{create_dir_durably, read_exact_at, read_file, write_all_at, write_file_atomically, zeros};
-pub(crate) use whole::{is_no_space, list_if_exists};
+pub(crate) use whole::list_if_exists;
+pub use whole::{create_dir_durably, is_no_space, read_exact_at, read_file, write_all_at, write_file_atomically, zeros};
 
 /// One name in a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]

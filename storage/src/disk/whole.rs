@@ -111,6 +111,7 @@ fn holder_of(path: &Path) -> &Path {
 }
 
 /// Is the disk, or what we may have of it, full?
-pub(crate) fn is_no_space(error: &io::Error) -> bool {
+#[must_use]
+pub fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }

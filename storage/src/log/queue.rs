@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -61,18 +62,10 @@ impl QueueLog {
         let recovered = scan.recover(&spec.snapshot())?;
         shared.data.journal.release(spec.uid);
         // Before the manifest is updated, which removes the evidence.
-        if shared.data.downgrade.suspects_truncation(expected, recovered.floor_epoch) {
-            receipts::delete_below(&*shared.data.disk, &dir, recovered.floor_epoch)?;
-            let delayed = LocalTable::new(Arc::clone(shared), dir.clone(), spec.uid, TableKind::Delayed);
-            // A damaged table or a full disk must not take the whole queue offline.
-            if let Err(error) = delayed.forget_keys() {
-                tracing::warn!(
-                    queue = spec.name, %error, event = "idempotency_cleanup_failed",
-                    "cannot remove the idempotency keys of delayed puts after a downgrade"
-                );
-            }
-            delayed.close();
-        }
+        shared
+            .data
+            .migration
+            .check_once(spec.uid, || forget_truncated_keys(shared, &spec, &dir, expected, recovered.floor_epoch))?;
         shared.data.manifest.record(&spec.name, spec.uid, Expected { newest: recovered.newest_epoch, ..Expected::default() });
         shared.data.index.opened(spec.uid);
         let state =
@@ -113,6 +106,31 @@ impl QueueLog {
         let result = state.shared.threads.readers.run(move || read(&self)).await.map_err(|_| StoreError::Closed)?;
         result.map_err(|error| state.shared.data.error("read", &state.dir, &error))
     }
+}
+
+/// A step of the format migration. Deletes the idempotency keys of a log that has lost every segment that the manifest knows, as after a
+/// truncation that updated neither the manifest nor the keys. Expiry can have the same effect, and cannot always be told apart.
+fn forget_truncated_keys(
+    shared: &Arc<Shared>,
+    spec: &LiveSpec,
+    dir: &Path,
+    expected: Option<Expected>,
+    floor_epoch: u64,
+) -> io::Result<()> {
+    if expected.is_none_or(|expected| floor_epoch <= expected.newest) {
+        return Ok(());
+    }
+    receipts::delete_below(&*shared.data.disk, dir, floor_epoch)?;
+    let delayed = LocalTable::new(Arc::clone(shared), dir.to_owned(), spec.uid, TableKind::Delayed);
+    // A damaged table or a full disk must not take the whole queue offline.
+    if let Err(error) = delayed.forget_keys() {
+        tracing::warn!(
+            queue = spec.name, %error, event = "idempotency_cleanup_failed",
+            "cannot remove the idempotency keys of delayed puts after a truncation"
+        );
+    }
+    delayed.close();
+    Ok(())
 }
 
 #[derive(Debug)]

@@ -149,6 +149,10 @@ impl Core {
     }
 
     fn sweep(&self) {
+        // Before the reserve is refilled, which would take the space.
+        if let Err(error) = self.shared.data.migration.finish() {
+            tracing::debug!(%error, "the format version still cannot be raised");
+        }
         let index_is_new = self.shared.data.index.renew();
         let mut has_queues = false;
         for slot in self.slots() {

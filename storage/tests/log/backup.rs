@@ -24,8 +24,8 @@ async fn fill(opened: &Opened, ledger: &mut Ledger, puts: i16) {
     }
 }
 
-async fn snapshot(disk: &SimulatedDisk, opened: &Opened) -> Snapshot {
-    Snapshot::new(disk, data(), opened.queue.store.pin_files().await.unwrap()).unwrap()
+async fn snapshot(opened: &Opened) -> Snapshot {
+    Snapshot::new(data(), opened.queue.store.pin_files().await.unwrap(), Vec::new()).unwrap()
 }
 
 fn parts(mut snapshot: Snapshot) -> Vec<Part> {
@@ -43,7 +43,7 @@ async fn restore(lab: &Lab, snapshot: Snapshot) -> Opened {
     let disk = disk.power_cut(PowerCut::LoseUnsynced);
     let report = verify(&(Arc::new(disk.clone()) as _), data(), &mut |_, _| {}).unwrap();
     assert!(report.problems.is_empty() && report.notes.is_empty(), "{report:?}");
-    assert_eq!(report.format_version, if lab.is_compressed { 3 } else { 1 });
+    assert_eq!(report.format_version, data_format::VERSION);
     lab.open(disk).await
 }
 
@@ -55,7 +55,7 @@ fn recycling_truncating_and_dropping_do_not_change_it() {
             let (disk, mut ledger) = (lab.disk(), Ledger::new(&lab));
             let opened = lab.open(disk.clone()).await;
             fill(&opened, &mut ledger, 80).await;
-            let (snapshot, expected) = (snapshot(&disk, &opened).await, opened.queue.all(0).await.messages);
+            let (snapshot, expected) = (snapshot(&opened).await, opened.queue.all(0).await.messages);
             fill(&opened, &mut ledger, 100).await;
             opened.queue.store.truncate().await.unwrap();
             opened.store.remove_queue(&lab.spec.name, lab.spec.uid).await.unwrap();
@@ -74,7 +74,7 @@ fn compacting_and_clearing_delayed_messages_do_not_change_it() {
         for key in 1..=100 {
             table.write(0, vec![Change::put(vec![key].into(), vec![key; 20_000])]).await.unwrap();
             if key == 30 {
-                pinned = Some(snapshot(&disk, &opened).await);
+                pinned = Some(snapshot(&opened).await);
             }
         }
         table.clear().await.unwrap();
@@ -91,7 +91,7 @@ fn an_interrupted_copy_is_refused() {
         let (disk, mut ledger) = (lab.disk(), Ledger::new(&lab));
         let opened = lab.open(disk.clone()).await;
         fill(&opened, &mut ledger, 10).await;
-        let snapshot = snapshot(&disk, &opened).await;
+        let snapshot = snapshot(&opened).await;
         let (files, parts) = (snapshot.files(), parts(snapshot));
         for cut in 0.. {
             let copy = lab.disk();

@@ -4,16 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
-use hqueue_storage::data_format;
-use hqueue_storage::disk::SimulatedDisk;
+use hqueue_storage::disk::read_file;
 use hqueue_storage::log::verify;
 use hqueue_storage::store::{Cursor, MissingReason, SizeLimit, WhenFull};
 
 use crate::support::{Lab, Ledger, edit, run, segments, used};
 
-fn version(disk: &SimulatedDisk) -> u32 {
-    data_format::check(disk, Path::new("/data")).unwrap()
-}
+/// Begins each zstd frame.
+const FRAME_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 #[test]
 fn a_log_holds_both_kinds_of_block() {
@@ -22,7 +20,8 @@ fn a_log_holds_both_kinds_of_block() {
         let (disk, mut ledger) = (lab.disk(), Ledger::new(&lab));
         let opened = lab.open(disk.clone()).await;
         ledger.put(&opened.queue, 0, 1, 0).await.unwrap();
-        assert_eq!(version(&disk), 1, "a small block is not compressed");
+        let first = read_file(&disk, &segments(&disk)[0], u64::MAX).unwrap();
+        assert!(!first.windows(4).any(|window| window == FRAME_MAGIC), "a small block is not compressed");
         for round in 0..8 {
             opened.queue.store.set_compressed(round != 3);
             for put in [1, 40, 3, 1, 1, 20].map(|count| ledger.append(&opened.queue, round % 2, count, 50).unwrap()) {
@@ -32,7 +31,6 @@ fn a_log_holds_both_kinds_of_block() {
         let bytes = opened.queue.bytes().await;
         opened.store.close().await;
         assert!(segments(&disk).iter().map(|path| used(&disk, path) as u64).sum::<u64>() < bytes / 3);
-        assert_eq!(version(&disk), 3);
         let opened = lab.open(disk).await;
         // The third read comes from the block cache.
         for _ in 0..3 {
@@ -63,7 +61,6 @@ fn reads_and_size_limits_count_original_bytes() {
 
 #[test]
 fn a_damaged_block_is_skipped_and_reported() {
-    const FRAME_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
     run(async {
         let lab = Lab::new(1).compressed();
         let disk = lab.disk();

@@ -344,7 +344,7 @@ fn a_backup_has_the_rows_of_its_moment_and_does_without_lost_files() {
         let lab = Lab::new(1);
         let disk = lab.disk();
         let rig = Rig::open(&lab, &disk).await;
-        let pin = async || Snapshot::new(&disk, DATA.as_ref(), rig.queue.store.pin_files().await.unwrap()).unwrap();
+        let pin = async || Snapshot::new(DATA.as_ref(), rig.queue.store.pin_files().await.unwrap(), Vec::new()).unwrap();
         rig.record(0..100).await;
         let snapshot = pin().await;
         rig.record(100..200).await;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hqueue_storage::conformance::{Queue, batch};
-use hqueue_storage::data_format;
 use hqueue_storage::dedup::Tag;
 use hqueue_storage::disk::{Disk, PowerCut, RealDisk, SimulatedDisk};
 use hqueue_storage::log::{SegmentStore, StoreOptions, verify};
@@ -85,8 +84,8 @@ impl Crowd {
         self.open_and_check(0..QUEUES).await;
     }
 
-    fn version(&self) -> u32 {
-        data_format::check(&self.disk, Path::new("/data")).unwrap()
+    fn expects_journal(&self) -> bool {
+        self.disk.exists(Path::new("/data/manifest/journal")).unwrap()
     }
 
     fn has_journal(&self) -> bool {
@@ -117,10 +116,10 @@ fn a_start_completes_the_segments_and_verify_says_so() {
         let mut crowd = Crowd::start().await;
         crowd.end(PowerCut::LoseUnsynced);
         let report = verify(&(Arc::new(crowd.disk.clone()) as _), Path::new("/data"), &mut |_, _| {}).unwrap();
-        assert_eq!((report.format_version, report.problems.len()), (2, 0), "{report:?}");
+        assert!(crowd.expects_journal() && report.problems.is_empty(), "{report:?}");
         assert!(report.notes.iter().any(|note| note.description.contains("from the journal")), "{report:?}");
         crowd.restart().await;
-        assert_eq!((crowd.version(), crowd.has_journal()), (1, false));
+        assert!(!crowd.expects_journal() && !crowd.has_journal());
     });
 }
 
@@ -129,7 +128,7 @@ fn the_journal_is_deleted_by_a_stop_by_idleness_and_by_a_full_disk() {
     run(async {
         let mut crowd = Crowd::start().await;
         crowd.sweep_until("an idle journal stays", |crowd| !crowd.has_journal()).await;
-        assert_eq!(crowd.version(), 1);
+        assert!(!crowd.expects_journal());
 
         crowd.share().await;
         crowd.disk.set_free_bytes(Some(1 << 20));
@@ -138,11 +137,33 @@ fn the_journal_is_deleted_by_a_stop_by_idleness_and_by_a_full_disk() {
 
         crowd.disk.set_free_bytes(None);
         crowd.share().await;
-        assert_eq!(crowd.version(), 2);
+        assert!(crowd.expects_journal());
         crowd.store.close().await;
         crowd.end(PowerCut::LoseUnsynced);
-        assert_eq!(crowd.version(), 1);
+        assert!(!crowd.expects_journal());
         crowd.restart().await;
+    });
+}
+
+#[test]
+fn no_journal_is_created_until_the_format_version_is_raised() {
+    run(async {
+        let mut crowd = Crowd::start().await;
+        crowd.store.close().await;
+        crowd.end(PowerCut::KeepAll);
+        let format = Path::new("/data/format");
+        crowd.disk.remove_file(format).unwrap();
+        crowd.disk.set_free_bytes(Some(0));
+        crowd.restart().await;
+        crowd.disk.set_free_bytes(None);
+        // Far more concurrent commits than it takes to create the journal.
+        for _ in 0..100 {
+            assert_eq!(crowd.burst(10).await, 0);
+        }
+        assert!(!crowd.has_journal() && !crowd.disk.exists(format).unwrap());
+        crowd.store.sweep();
+        crowd.share().await;
+        assert!(crowd.expects_journal() && crowd.disk.exists(format).unwrap());
     });
 }
 
@@ -160,7 +181,7 @@ fn records_wait_for_a_queue_whose_directory_is_missing() {
             crowd.store = open_store(&crowd.lab, &crowd.disk);
             crowd.open_and_check(0..last).await;
             assert!(Queue::open(&crowd.store, crowd.spec(last)).await.is_err());
-            assert_eq!(crowd.version(), 2);
+            assert!(crowd.expects_journal());
         }
         crowd.disk.rename(away, Path::new(&here)).unwrap();
         // Restored files have to stay unchanged for a while.
@@ -194,7 +215,7 @@ fn no_queue_opens_without_the_journal_until_it_is_restored_or_given_up() {
                 Queue::open(&crowd.store, crowd.spec(0)).await.unwrap();
             }
             crowd.store.close().await;
-            assert_eq!(crowd.version(), 1);
+            assert!(!crowd.expects_journal());
         });
     }
 }
@@ -311,7 +332,7 @@ fn the_journal_works_on_a_real_disk() {
             }
         }
         store.close().await;
-        assert_eq!(data_format::check(&RealDisk, dir.path()).unwrap(), 1);
+        assert!(!dir.path().join("manifest/journal").exists());
         let store = open();
         for (number, (_, ledger)) in (0..).zip(&mut queues) {
             ledger.check(&Queue::open(&store, spec(number)).await.unwrap()).await.unwrap();

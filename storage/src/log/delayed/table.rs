@@ -18,10 +18,10 @@ use super::salvage::salvage;
 use super::tree::{Tree, journal_bytes};
 use super::view::{encode_all, key_in, keys_in};
 use crate::backup::{PinnedFile, pin_omission};
-use crate::data_format::Content;
-use crate::delayed::{self, Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row, STATE_KEY, Value};
+use crate::delayed::{Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row};
 use crate::disk::is_no_space;
 use crate::log::layout::folder;
+use crate::log::layout::manifest::Marker;
 use crate::log::layout::table_kind::TableKind;
 use crate::log::shared::Shared;
 use crate::store::{IdRuns, StoreError};
@@ -57,7 +57,6 @@ enum State {
 struct Write {
     /// The changes, as the journal stores them.
     encoded: Bytes,
-    has_names: bool,
     is_growing: bool,
     done: oneshot::Sender<Result<(), StoreError>>,
 }
@@ -193,7 +192,7 @@ impl LocalTable {
         match self.shared.data.error("access", &self.dir(), error) {
             StoreError::Io { path, reason, .. } if is_lost => StoreError::Damaged { path, reason },
             StoreError::Damaged { path, reason } if self.kind == TableKind::Delayed => {
-                let marker = self.shared.data.manifest.table_path(self.uid, self.kind);
+                let marker = self.shared.data.manifest.marker_path(Marker::Table(self.uid, self.kind));
                 let remedy = "Restore the directory, or see docs/delayed.md to keep what is left. To give up the delayed messages, \
                               stop the broker and delete the directory and";
                 StoreError::Damaged { path, reason: format!("{reason}. {remedy} {}", marker.display()) }
@@ -213,12 +212,8 @@ impl LocalTable {
     }
 
     fn enqueue(&self, partition: i16, changes: Vec<Change>, is_growing: bool) -> BoxFuture<'_, Result<(), StoreError>> {
-        let stores_names = |change: &Change| {
-            change.key == STATE_KEY && matches!(&change.value, Value::Present(state) if delayed::State::has_names(state))
-        };
-        let has_names = self.kind == TableKind::Delayed && changes.iter().any(stores_names);
         let (done, result) = oneshot::channel();
-        let write = Write { encoded: encode_all(&partition.to_be_bytes(), changes), has_names, is_growing, done };
+        let write = Write { encoded: encode_all(&partition.to_be_bytes(), changes), is_growing, done };
         let mut waiting = self.waiting.lock();
         let was_idle = waiting.is_none();
         waiting.get_or_insert_default().push_back(write);
@@ -249,12 +244,18 @@ impl LocalTable {
         group
     }
 
-    /// Refuses the growing writes that would leave too little room to drain, and returns the others.
+    /// Refuses the growing writes that would leave too little room to drain or that the format version may not cover, and returns the others.
     fn admit(&self, group: Vec<Write>) -> Vec<Write> {
         if !group.iter().any(|write| write.is_growing) {
             return group;
         }
         let data = &self.shared.data;
+        if let Err(error) = data.migration.finish() {
+            let error = data.error("write to", &self.shared.options.data, &error);
+            let (growing, others): (Vec<_>, _) = group.into_iter().partition(|write| write.is_growing);
+            growing.into_iter().for_each(|write| drop(write.done.send(Err(error.clone()))));
+            return others;
+        }
         let wanted: u64 = group.iter().filter(|write| write.is_growing).map(|write| write.encoded.len() as u64).sum();
         let (free_bytes, mut left) = loop {
             let Ok(free_bytes) = data.disk.free_bytes(&self.queue_dir) else { return group };
@@ -285,22 +286,11 @@ impl LocalTable {
     fn commit(&self) {
         let mut changes = Vec::new();
         let mut replies = Vec::new();
-        let mut has_names = false;
         for write in self.admit(self.take_group()) {
-            has_names |= write.has_names;
             changes.push(write.encoded);
             replies.push(write.done);
         }
-        let write = |tree: &Arc<Tree>, changes| {
-            if self.kind == TableKind::Delayed {
-                self.shared.data.downgrade.close()?;
-            }
-            if has_names {
-                self.shared.data.downgrade.allow(Content::NamedPuts)?;
-            }
-            tree.write(changes)
-        };
-        let result = if changes.iter().all(Bytes::is_empty) { Ok(()) } else { self.with_tree(true, |tree| write(tree, changes)) };
+        let result = if changes.iter().all(Bytes::is_empty) { Ok(()) } else { self.with_tree(true, |tree| tree.write(changes)) };
         if matches!(result, Err(StoreError::NoSpace { .. })) {
             // The callers try again.
             self.shared.data.make_room(&self.queue_dir);
@@ -328,16 +318,6 @@ impl LocalTable {
         })
     }
 
-    /// An adopted queue brings its names from another directory. It has to open on a full disk, so a failure is left to the next write.
-    fn allow_stored_names(&self, partition: i16) {
-        if self.kind == TableKind::Delayed
-            && let Ok(rows) = self.with_tree(false, |tree| tree.get_many(&[key_in(partition, STATE_KEY)]))
-            && rows.iter().flatten().any(|state| delayed::State::has_names(state))
-        {
-            drop(self.shared.data.downgrade.allow(Content::NamedPuts));
-        }
-    }
-
     /// Needs no free space.
     fn delete_files(&self) -> Result<(), StoreError> {
         let mut state = self.state.write();
@@ -360,10 +340,10 @@ impl DelayTable for LocalTable {
         self.run(|table| table.with_tree(false, |tree| tree.partitions()))
     }
 
-    fn acquire(&self, partition: i16) -> BoxFuture<'_, Result<(), StoreError>> {
+    fn acquire(&self, _: i16) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
             self.drain().await;
-            self.run(move |table| table.repair().map(|()| table.allow_stored_names(partition))).await
+            self.run(Self::repair).await
         })
     }
 

@@ -23,6 +23,7 @@ use crate::data_format::invalid;
 use crate::delayed::{Change, Row, Value};
 use crate::disk::list_if_exists;
 use crate::journal::{self, Journal, JournalError, RecordBatch};
+use crate::log::layout::manifest::Marker;
 use crate::log::layout::table_kind::TableKind;
 use crate::log::shared::Shared;
 use crate::log::shared::drain_room::DrainShare;
@@ -107,9 +108,6 @@ impl Tree {
             })?
         };
         shared.data.manifest.record_table(uid, kind)?;
-        if kind == TableKind::Delayed {
-            shared.data.downgrade.close_if_possible();
-        }
         // Left by an interrupted flush or merge.
         run_files.retain(|path| view.runs().iter().all(|run| run.info().path(&dir) != *path));
         run_files.iter().try_for_each(|path| disk.remove_file(path))?;
@@ -211,7 +209,7 @@ impl Tree {
     pub(super) fn pin_with(&self, pin_log: impl Fn() -> io::Result<Vec<PinnedFile>>) -> io::Result<Vec<PinnedFile>> {
         self.repair()?;
         let (_writer, data) = (self.writer.lock(), &self.shared.data);
-        let mut files = vec![PinnedFile::with_text(data.manifest.table_path(self.uid, self.kind), String::new())];
+        let mut files = vec![PinnedFile::with_text(data.manifest.marker_path(Marker::Table(self.uid, self.kind)), String::new())];
         for path in self.view().runs().iter().map(|run| run.info().path(&self.dir)).chain([self.dir.join(JOURNAL)]) {
             files.push(PinnedFile::open(&*data.disk, &path)?);
         }

@@ -3,6 +3,7 @@
 //!
 //! Each queue has an empty file `<data>/manifest/<uid>.<floor>.<newest>.<end>.<name>`. It is updated by a rename, which
 //! also works on a full disk. An entry is recorded after the segment is durable, so it may lag but never claims too much.
+//! The other files of the manifest are empty too. See [`Marker`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -26,6 +27,31 @@ pub(crate) struct Expected {
     pub(crate) end: u64,
     /// Segments below this epoch were deleted while the disk was too full to record that in the log.
     pub(crate) floor: u64,
+}
+
+/// An empty file in the manifest that records one fact.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Marker {
+    /// `<uid>.delayed` or `<uid>.waiting`: the queue has this table.
+    Table(Uuid, TableKind),
+    /// `journal`: the directory `queues/.journal/` exists, and may have the only durable copy of recent puts.
+    Journal,
+    /// `<uid>.unchecked`: the queue has not been opened since the format migration.
+    Unchecked(Uuid),
+}
+
+impl Marker {
+    fn file_name(self) -> String {
+        match self {
+            Self::Table(uid, kind) => format!("{uid}.{}", kind.name()),
+            Self::Journal => "journal".to_owned(),
+            Self::Unchecked(uid) => format!("{uid}.unchecked"),
+        }
+    }
+
+    pub(crate) fn path(self, data: &Path) -> PathBuf {
+        data.join(DIR).join(self.file_name())
+    }
 }
 
 /// A queue's uid and name.
@@ -87,6 +113,7 @@ impl Manifest {
     pub(crate) fn remove(&self, name: &str, uid: Uuid) -> io::Result<()> {
         self.remove_table(uid, TableKind::Delayed)?;
         self.remove_table(uid, TableKind::Waiting)?;
+        self.unmark_if_present(Marker::Unchecked(uid))?;
         let Some(entry) = self.find(name, uid) else { return Ok(()) };
         match self.disk.remove_file(&self.path(&entry)).and_then(|()| self.disk.sync_dir(&self.dir)) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
@@ -95,32 +122,52 @@ impl Manifest {
         Ok(())
     }
 
-    /// The empty file that says that a queue has a table.
-    pub(crate) fn table_path(&self, uid: Uuid, kind: TableKind) -> PathBuf {
-        self.dir.join(format!("{uid}.{}", kind.name()))
+    pub(crate) fn has(&self, marker: Marker) -> io::Result<bool> {
+        self.disk.exists(&self.marker_path(marker))
     }
 
-    pub(crate) fn has_table(&self, uid: Uuid, kind: TableKind) -> io::Result<bool> {
-        self.disk.exists(&self.table_path(uid, kind))
-    }
-
-    pub(crate) fn record_table(&self, uid: Uuid, kind: TableKind) -> io::Result<()> {
-        if self.has_table(uid, kind)? {
+    /// Durably creates markers. Those that exist are synced too, because an earlier attempt may have ended before that.
+    pub(crate) fn mark(&self, markers: &[Marker]) -> io::Result<()> {
+        if markers.is_empty() {
             return Ok(());
         }
         self.disk.create_dir_all(&self.dir)?;
-        self.disk.create(&self.table_path(uid, kind))?;
+        for &marker in markers {
+            if !self.has(marker)? {
+                self.disk.create(&self.marker_path(marker))?;
+            }
+        }
         self.sync()
     }
 
-    pub(crate) fn remove_table(&self, uid: Uuid, kind: TableKind) -> io::Result<()> {
-        match self.disk.remove_file(&self.table_path(uid, kind)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed.and_then(|()| self.disk.sync_dir(&self.dir)),
-        }
+    /// Makes it durable that a marker does not exist.
+    pub(crate) fn unmark(&self, marker: Marker) -> io::Result<()> {
+        let ignore_missing = |error: io::Error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) };
+        self.disk.remove_file(&self.marker_path(marker)).or_else(ignore_missing)?;
+        self.disk.sync_dir(&self.dir).or_else(ignore_missing)
     }
 
-    /// Removes the files for the waiting tables of queues that an older release has dropped.
+    fn unmark_if_present(&self, marker: Marker) -> io::Result<()> {
+        if self.has(marker)? { self.unmark(marker) } else { Ok(()) }
+    }
+
+    pub(crate) fn marker_path(&self, marker: Marker) -> PathBuf {
+        self.dir.join(marker.file_name())
+    }
+
+    pub(crate) fn has_table(&self, uid: Uuid, kind: TableKind) -> io::Result<bool> {
+        self.has(Marker::Table(uid, kind))
+    }
+
+    pub(crate) fn record_table(&self, uid: Uuid, kind: TableKind) -> io::Result<()> {
+        if self.has_table(uid, kind)? { Ok(()) } else { self.mark(&[Marker::Table(uid, kind)]) }
+    }
+
+    pub(crate) fn remove_table(&self, uid: Uuid, kind: TableKind) -> io::Result<()> {
+        self.unmark_if_present(Marker::Table(uid, kind))
+    }
+
+    /// Removes the markers of waiting tables whose queue has no entry, and so was dropped.
     pub(crate) fn remove_orphans(&self) -> io::Result<()> {
         let known: BTreeSet<Uuid> = self.entries.lock().keys().map(|(uid, _)| *uid).collect();
         let names = list_if_exists(&*self.disk, &self.dir)?;

@@ -9,9 +9,9 @@ use super::expendable::ExpendableSpace;
 use crate::disk::{Disk, Reserve, is_no_space};
 use crate::log::format::header::{MAX_LEN, PAGE};
 use crate::log::index::Index;
-use crate::log::layout::downgrade::DowngradeGuard;
 use crate::log::layout::folder;
 use crate::log::layout::manifest::Manifest;
+use crate::log::layout::migration::Migration;
 use crate::log::options::StoreOptions;
 use crate::log::shared_sync::journal::SyncJournal;
 use crate::store::StoreError;
@@ -21,8 +21,8 @@ pub(crate) struct DataDir {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) journal: Arc<SyncJournal>,
     pub(crate) index: Index,
-    pub(crate) manifest: Manifest,
-    pub(crate) downgrade: Arc<DowngradeGuard>,
+    pub(crate) manifest: Arc<Manifest>,
+    pub(crate) migration: Arc<Migration>,
     /// Space for the header of a new segment, so that a queue can be emptied on a full disk.
     pub(crate) reserve: Reserve,
     pub(crate) drain_room: DrainRoom,
@@ -32,13 +32,13 @@ pub(crate) struct DataDir {
 impl DataDir {
     pub(super) fn open(disk: Arc<dyn Disk>, options: &StoreOptions) -> io::Result<Self> {
         let index = Index::open(Arc::clone(&disk), &options.data, options.index_cache_bytes)?;
-        let manifest = Manifest::load(Arc::clone(&disk), &options.data)?;
+        let manifest = Arc::new(Manifest::load(Arc::clone(&disk), &options.data)?);
         manifest.seed(index.queues())?;
         if let Err(error) = manifest.remove_orphans() {
             tracing::debug!(%error, "unused files stay in the manifest until the next start");
         }
-        let downgrade = Arc::new(DowngradeGuard::new(Arc::clone(&disk), &options.data)?);
-        let journal = Arc::new(SyncJournal::open(Arc::clone(&disk), options, &manifest, Arc::clone(&downgrade))?);
+        let migration = Arc::new(Migration::start(Arc::clone(&disk), &options.data, Arc::clone(&manifest))?);
+        let journal = Arc::new(SyncJournal::open(Arc::clone(&disk), options, Arc::clone(&manifest), Arc::clone(&migration))?);
         let reserve_bytes = (options.segment_bytes / 64).clamp(4 * PAGE, MAX_LEN);
         let reserve = Reserve::new(Arc::clone(&disk), folder::reserve_path(&options.data), reserve_bytes);
         Ok(Self {
@@ -46,7 +46,7 @@ impl DataDir {
             journal,
             index,
             manifest,
-            downgrade,
+            migration,
             reserve,
             drain_room: DrainRoom::default(),
             expendable: ExpendableSpace::default(),

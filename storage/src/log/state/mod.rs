@@ -112,10 +112,8 @@ impl LogState {
 
     /// Returns the compressor if new blocks are to be compressed.
     pub(super) fn compressor(&self) -> Option<Compressor<'_>> {
-        self.spec
-            .is_compressed
-            .load(Relaxed)
-            .then(|| Compressor { threads: &self.shared.threads.compressor, budget: &self.shared.budgets().compression })
+        let is_wanted = self.spec.is_compressed.load(Relaxed) && self.shared.data.migration.is_finished();
+        is_wanted.then(|| Compressor { threads: &self.shared.threads.compressor, budget: &self.shared.budgets().compression })
     }
 
     pub(super) fn expiry(&self) -> Expiry {

@@ -225,7 +225,7 @@ async fn pinned_files_keep_their_rows() {
     opened.put(99, 1).await.unwrap();
     opened.table.clear().await.unwrap();
     pinned.extend(opened.queue.store.pin_files().await.unwrap());
-    let mut snapshot = Snapshot::new(&*rig.disk, &rig.options.data, pinned).unwrap();
+    let mut snapshot = Snapshot::new(&rig.options.data, pinned, Vec::new()).unwrap();
     while let Some(part) = snapshot.read(usize::MAX).unwrap() {
         let path = copy.options.data.join(&part.path);
         copy.disk.create_dir_all(path.parent().unwrap()).unwrap();
@@ -260,7 +260,7 @@ async fn another_queue_of_its_name_never_sees_it() {
 }
 
 #[tokio::test]
-async fn the_marker_that_an_older_release_leaves_of_a_dropped_queue_is_removed() {
+async fn a_marker_that_is_left_of_a_dropped_queue_is_removed() {
     let rig = Rig::simulated();
     Opened::filled(&rig).await.store.close().await;
     rig.disk.create(&rig.options.data.join(format!("manifest/{}.waiting", Uuid::from_u128(2)))).unwrap();

@@ -9,9 +9,7 @@ use super::intake::{Command, Unanswered, Waiting, WaitingPart};
 use super::retention::{Admission, Eviction, Retention, has_expired_front, split_for_limit};
 use super::screen;
 use super::writer::{LogWriter, Written, compress, contributions};
-use crate::data_format::Content;
-use crate::dedup::{Identity, Receipt};
-use crate::log::shared::Shared;
+use crate::dedup::Receipt;
 use crate::log::shared_sync::journal::SyncRound;
 use crate::log::state::LogState;
 use crate::store::{SizeLimit, StoreError};
@@ -180,13 +178,8 @@ impl Pipeline {
         let receipts = screen::receipts_of(&parts);
         let (mut blocks, answers) = contributions(parts);
         let written = log.health.check().and_then(|()| {
-            if receipts.iter().any(|receipt| matches!(receipt.identity, Identity::Key { .. })) {
-                let Shared { data, options, .. } = &*log.shared;
-                data.downgrade.close().map_err(|error| log.health.record(log.rejected("write to", &options.data, &error)))?;
-            }
             if let Some(compressor) = log.compressor() {
-                // If the disk is too full to raise the format version, uncompressed blocks may still fit into a recycled file.
-                compress(&mut blocks, compressor, || log.shared.data.downgrade.allow(Content::CompressedBlocks).is_ok());
+                compress(&mut blocks, compressor);
             }
             let control = eviction.as_ref().map(|eviction| eviction.control(writer.floor_epoch()));
             writer.write(control.as_ref(), blocks, round).map_err(|failure| log.health.record(failure))

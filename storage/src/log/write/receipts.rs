@@ -11,7 +11,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::dedup::{Identity, Receipt, ReceiptTable};
+use crate::dedup::{Receipt, ReceiptTable};
 use crate::disk::{Disk, DiskFile, is_no_space, read_file, write_all_at};
 use crate::expiry::{GuardedTime, JUMP_MS};
 use crate::log::cache::source::Source;
@@ -69,9 +69,6 @@ impl Receipts {
         let now = log.shared.now();
         let grace = Grace { epochs, replayed: recovered.receipts.clone(), swept_ms: now.earliest_ms };
         let table = grace.load(&log, &now)?;
-        if table.iter().any(|receipt| matches!(receipt.identity, Identity::Key { .. })) {
-            log.shared.data.downgrade.close_if_possible();
-        }
         Ok(Self { log, table, files, grace: Some(grace) })
     }
 
@@ -159,7 +156,7 @@ pub(crate) fn delete_below(disk: &dyn Disk, dir: &Path, epoch: u64) -> io::Resul
     disk.sync_dir(dir)
 }
 
-/// Deletes the files that a truncation left behind, because it was interrupted or done by the first release.
+/// Deletes the files that a truncation left behind, as when it was interrupted.
 fn delete_truncated(log: &LogState, floor_epoch: u64) -> io::Result<()> {
     let is_truncated = |receipt: Receipt| {
         let trim = log.mark(receipt.partition).trim;

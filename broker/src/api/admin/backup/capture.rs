@@ -51,7 +51,7 @@ pub(super) async fn capture(broker: &Context, when_offline: WhenOffline) -> Resu
                     file => files.insert(0, file?),
                 }
             }
-            Ok((Snapshot::without_queues(&RealDisk, &data, files, skipped.keys().cloned().collect())?, skipped))
+            Ok((Snapshot::new(&data, files, skipped.keys().cloned().collect())?, skipped))
         };
         return blocking(complete).await;
     }

@@ -2,7 +2,7 @@
 //!
 //! Each write is repeated in a journal file, and only that file is synced. The segments are synced in the background when the file is
 //! full, or by the next sweep, and the file is then reused. After a crash, the journal is written to the segments again before they
-//! are recovered. A data directory has format version 2 or 4 while it has journal files.
+//! are recovered. The manifest has a marker while there are journal files, so that a missing directory is noticed.
 
 mod files;
 mod name;
@@ -28,8 +28,8 @@ pub(crate) use self::redo::incomplete_segments;
 pub(crate) use self::round::SyncRound;
 use self::upkeep::Upkeep;
 use crate::disk::{Disk, write_all_at};
-use crate::log::layout::downgrade::DowngradeGuard;
 use crate::log::layout::manifest::Manifest;
+use crate::log::layout::migration::Migration;
 use crate::log::options::StoreOptions;
 
 #[derive(Debug)]
@@ -54,8 +54,8 @@ impl SyncJournal {
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         options: &StoreOptions,
-        manifest: &Manifest,
-        downgrade: Arc<DowngradeGuard>,
+        manifest: Arc<Manifest>,
+        migration: Arc<Migration>,
     ) -> io::Result<Self> {
         let (data, mut files) = (options.data.clone(), Files::default());
         for name in FileName::list(&*disk, &data)? {
@@ -70,7 +70,7 @@ impl SyncJournal {
         // The top bit keeps the search for the tag from stopping at every zero.
         let (tag, file_len) = ((high ^ low) | (1 << 63), (options.segment_bytes / 4).clamp(512 << 10, 32 << 20));
         let files = Arc::new(Mutex::new(files));
-        let mut upkeep = Upkeep::new(Arc::clone(&disk), data.clone(), downgrade, Arc::clone(&files), tag, file_len);
+        let mut upkeep = Upkeep::new(Arc::clone(&disk), data.clone(), manifest, migration, Arc::clone(&files), tag, file_len);
         upkeep.close();
         let (upkeep, max_logs) = (Mutex::new(upkeep), (getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 4).min(1024));
         Ok(Self { disk, data, tag, file_len, files, upkeep, adopting: Mutex::default(), logs: Arc::default(), max_logs })

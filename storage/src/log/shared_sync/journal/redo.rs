@@ -11,7 +11,7 @@ use super::record::{self, Destination};
 use crate::data_format;
 use crate::disk::{Disk, DiskFile, is_no_space, read_exact_at, write_all_at};
 use crate::log::format::header::{FIXED_LEN, SegmentHeader};
-use crate::log::layout::folder;
+use crate::log::layout::{folder, migration};
 
 /// Decides whose records are repeated.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +59,7 @@ pub(super) fn redo(disk: &dyn Disk, data: &Path, name: FileName, scope: Scope<'_
 /// Fails if the journal's directory is gone although the data directory needs it, as after a copy that skips hidden files.
 pub(super) fn check_present(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     let dir = folder::journal_dir(data);
-    if data_format::has(disk, data, data_format::Content::Journal)? && !disk.exists(&dir)? {
+    if migration::expects_journal(disk, data)? && !disk.exists(&dir)? {
         return Err(data_format::invalid(format!(
             "the journal {} is missing. Mount its volume or restore it (copy elsewhere, then rename into place), or create an \
              empty directory of that name to give up the last puts before the crash",

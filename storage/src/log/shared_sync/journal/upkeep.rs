@@ -9,8 +9,9 @@ use parking_lot::Mutex;
 use super::files::{Files, Holders};
 use super::name::FileName;
 use crate::disk::{AlignedBuffer, Disk, DiskFile, create_dir_durably, write_all_at};
-use crate::log::layout::downgrade::DowngradeGuard;
 use crate::log::layout::folder::{journal_dir, queues_dir};
+use crate::log::layout::manifest::{Manifest, Marker};
+use crate::log::layout::migration::Migration;
 
 /// One file is written while the segments of the other are synced.
 const WORKING_FILES: usize = 2;
@@ -25,7 +26,8 @@ const LOW_SPACE: u64 = 4;
 pub(super) struct Upkeep {
     disk: Arc<dyn Disk>,
     data: PathBuf,
-    downgrade: Arc<DowngradeGuard>,
+    manifest: Arc<Manifest>,
+    migration: Arc<Migration>,
     files: Arc<Mutex<Files>>,
     next: FileName,
     file_len: u64,
@@ -38,17 +40,31 @@ impl Upkeep {
     pub(super) fn new(
         disk: Arc<dyn Disk>,
         data: PathBuf,
-        downgrade: Arc<DowngradeGuard>,
+        manifest: Arc<Manifest>,
+        migration: Arc<Migration>,
         files: Arc<Mutex<Files>>,
         tag: u64,
         file_len: u64,
     ) -> Self {
-        Self { disk, data, downgrade, files, next: FileName { tag, number: 0 }, file_len, idle_sweeps: 0, may_create: true }
+        Self {
+            disk,
+            data,
+            manifest,
+            migration,
+            files,
+            next: FileName { tag, number: 0 },
+            file_len,
+            idle_sweeps: 0,
+            may_create: true,
+        }
     }
 
     pub(super) fn prepare(&mut self) {
         self.idle_sweeps = 0;
         self.free_files();
+        if !self.migration.is_finished() {
+            return;
+        }
         let is_short = |files: &Files| files.writable() < WORKING_FILES && files.count() < MAX_FILES;
         while self.may_create && is_short(&self.files.lock()) && self.has_space(2 * LOW_SPACE) {
             if let Err(error) = self.create() {
@@ -95,8 +111,7 @@ impl Upkeep {
         // Known from here on, so that the remains of a failure are deleted.
         self.files.lock().add(name, None, Holders::new());
         create_dir_durably(disk, &dir)?;
-        self.downgrade.close()?;
-        self.downgrade.set_journal(true)?;
+        self.manifest.mark(&[Marker::Journal])?;
         let path = name.path(&self.data);
         let buffered = disk.create(&path)?;
         let file = match disk.open_direct(&path).and_then(|file| self.fill(file)) {
@@ -135,13 +150,14 @@ impl Upkeep {
     }
 
     /// Only an empty directory proves that no file is left. A missing one may be on a volume that is not mounted.
+    /// Until the migration is finished, the format version may require the directory.
     fn remove_if_empty(&self, dir: &Path) -> io::Result<()> {
         let disk = &*self.disk;
-        if !disk.exists(dir)? || !FileName::list(disk, &self.data)?.is_empty() {
+        if !self.migration.is_finished() || !disk.exists(dir)? || !FileName::list(disk, &self.data)?.is_empty() {
             return Ok(());
         }
         disk.sync_dir(dir)?;
-        self.downgrade.set_journal(false)?;
+        self.manifest.unmark(Marker::Journal)?;
         disk.remove_dir_all(dir)
     }
 }

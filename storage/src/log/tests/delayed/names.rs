@@ -1,10 +1,8 @@
 //! At most one put per key and name is pending.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use super::*;
-use crate::data_format;
 use crate::delayed::{Cancellation, PutName, Rejection, STATE_KEY, Scheduled, Totals};
 use crate::disk::PowerCut;
 use crate::store::MessageStore;
@@ -72,18 +70,16 @@ async fn a_replacement_needs_room_only_for_its_growth_and_a_rejected_one_changes
 }
 
 #[tokio::test]
-async fn the_first_name_raises_the_format_versions() {
+async fn the_state_has_version_2_while_a_name_is_pending() {
     let rig = Rig::simulated();
     let mut owner = Owner::start(&rig).await;
-    let allows_names =
-        || data_format::has(&rig.simulated, Path::new(&rig.options.data), data_format::Content::NamedPuts).unwrap();
     owner.put(10, &["plain"]).await.unwrap();
-    assert_eq!((allows_names(), owner.state_version().await), (false, 1));
+    assert_eq!(owner.state_version().await, 1);
     let handle = owner.put_all(vec![named(&name("", "n"), 10, "v")]).await.unwrap()[0].unwrap().handle;
-    assert_eq!((allows_names(), owner.state_version().await), (true, 2));
+    assert_eq!(owner.state_version().await, 2);
     assert_eq!(owner.schedule.cancel(&[handle]).await.unwrap(), [Cancellation::Cancelled(1)]);
     assert_eq!(owner.schedule.find(&name("", "n")).await.unwrap(), None);
-    assert_eq!((allows_names(), owner.state_version().await), (true, 1));
+    assert_eq!(owner.state_version().await, 1);
 }
 
 #[tokio::test]

@@ -92,13 +92,13 @@ pub(crate) fn contributions(mut waiting: Vec<WaitingPart>) -> (Vec<Contribution>
     (made, answers)
 }
 
-/// Compresses the blocks that are worth it, in parallel. `is_allowed` is asked before each result is used.
-pub(crate) fn compress(blocks: &mut [Contribution], compressor: Compressor<'_>, is_allowed: impl Fn() -> bool) {
+/// Compresses the blocks that are worth it, in parallel.
+pub(crate) fn compress(blocks: &mut [Contribution], compressor: Compressor<'_>) {
     for block in blocks.iter_mut().filter(|block| block.compressing.is_none() && ORIGINAL_BYTES.contains(&block.bytes)) {
         block.compressing = Some(compressor.start(block.parts.iter().map(|part| part.bytes.clone()).collect()));
     }
     for block in blocks {
-        block.compressed = block.compressing.take().and_then(Compressing::wait).filter(|_| is_allowed());
+        block.compressed = block.compressing.take().and_then(Compressing::wait);
     }
 }
 
