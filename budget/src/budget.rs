@@ -20,7 +20,6 @@ use super::tenant::Tenant;
 
 /// The part of a budget's capacity that one tenant may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Share {
     Quarter,
     Half,
@@ -42,7 +41,6 @@ impl Share {
 
 /// Why a reservation cannot grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Shortage {
     /// It would exceed the budget's maximum, or the tenant's share of that.
     AtMaximum,

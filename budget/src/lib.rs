@@ -1,7 +1,4 @@
 //! Memory budgets. A broker creates one for each use of memory, and hands them to its Thrift server and its store.
-//!
-//! This crate is internal to HQueue, and is not a stable API.
-#![doc(hidden)]
 
 mod budget;
 mod shared;

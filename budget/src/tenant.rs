@@ -6,7 +6,6 @@ use std::num::NonZeroU32;
 
 /// Whom work is charged to.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Tenant {
     pub(super) key: u64,
     /// For the log.

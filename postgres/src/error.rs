@@ -19,7 +19,6 @@ pub struct Error {
 
 /// What an [`Error`] means for the caller. Only after `Unknown` can the statement have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ErrorKind {
     /// There is no writable server, or it could not run the statement now. A retry may succeed.
     Unavailable,

@@ -9,7 +9,6 @@ mod connection;
 mod coordinator;
 mod database;
 mod error;
-#[doc(hidden)]
 pub mod outbox;
 mod pooler;
 mod schema;
@@ -22,6 +21,5 @@ pub use config::{PostgresUrl, UrlError};
 pub use coordinator::PostgresCoordinator;
 pub use database::Database;
 pub use error::{Error, ErrorKind};
-#[doc(hidden)]
 pub use store::load::{Loader, QueueLoader, RowKind};
 pub use store::{PostgresStore, StoreOptions};

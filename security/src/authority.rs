@@ -17,7 +17,6 @@ const CA_LIFETIME: Duration = Duration::from_secs(3650 * 86_400);
 const CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CertificateKind {
     /// Serves clients, and calls other brokers and subscribers.
     Broker,

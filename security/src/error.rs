@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 /// Why a security directory cannot be read or changed. The message never contains a secret.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SecurityError {
     #[error("{path}: {reason}")]
     File { path: PathBuf, reason: String },

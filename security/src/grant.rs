@@ -9,7 +9,6 @@ use wildmatch::WildMatch;
 const DEAD_LETTER_SUFFIX: &str = ".dlq";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Action {
     Monitor,
     Produce,

@@ -24,7 +24,6 @@ pub(crate) struct PrincipalsFile {
 /// One principal's entry. Credentials are listed oldest first.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PrincipalRecord {
     pub description: Option<String>,
     pub grants: Vec<Grant>,
@@ -82,7 +81,6 @@ fn describe(error: &toml::de::Error, text: &str) -> String {
 /// Selects certificates, among those that a trusted authority has signed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-#[non_exhaustive]
 pub enum CertificateMatch {
     Fingerprint(Digest),
     /// A common name, or a DNS or URI alternative name.

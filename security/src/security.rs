@@ -18,7 +18,6 @@ const EXPIRY_WARNING_DAYS: i64 = 30;
 
 /// The earliest expiry among the certificates in a file.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Expiry {
     pub file: &'static str,
     pub unix_seconds: i64,

@@ -14,7 +14,6 @@ pub type Properties = BTreeMap<String, String>;
 
 /// What the broker must know about a kind of store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Capabilities {
     /// What messages to users call it.
     pub name: &'static str,
@@ -36,13 +35,8 @@ impl Capabilities {
 
 /// The operations that depend on how a store lays out a queue. The defaults suit a store that is private to one broker.
 pub trait StoreAdmin: MessageStore {
-    /// Whether messages are stored on other machines. It only selects the default [`capabilities`](Self::capabilities).
-    fn is_remote(&self) -> bool {
-        false
-    }
-
     fn capabilities(&self) -> Capabilities {
-        if self.is_remote() { Capabilities::shared("the store") } else { Capabilities::LOCAL }
+        Capabilities::LOCAL
     }
 
     /// Rejects a size limit that the store cannot enforce, with advice for the user.

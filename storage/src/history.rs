@@ -1,4 +1,4 @@
-//! What a store provides for the history of deliveries. It is not a stable API.
+//! What a store provides for the history of deliveries.
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -14,7 +14,6 @@ pub(crate) const DIR: &str = "history";
 
 /// A row that is about to be added to a [`HistoryTable`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HistoryRow {
     pub partition: i16,
     /// 1 to 64 bytes.

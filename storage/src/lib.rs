@@ -5,11 +5,11 @@
 //! expire, [`journal`] a small synced list of records for metadata, [`marks`] what keeps brokers that share a store from giving an id twice, [`tails`] the bytes that
 //! the newest messages take in memory.
 //! `conformance` says as tests what every store must do. It, `memory` and `disk::SimulatedDisk` need the default feature `testing`.
+//!
+//! Only [`file_queue`] is a public API. The other modules are internal to HQueue, and change in any release.
 
 pub mod admin;
-#[doc(hidden)]
 pub mod backup;
-#[doc(hidden)]
 pub mod budgets;
 pub mod clock;
 #[cfg(any(test, feature = "testing"))]
@@ -18,7 +18,6 @@ pub mod data_format;
 pub mod dedup;
 pub mod delayed;
 pub mod disk;
-#[doc(hidden)]
 pub mod engine;
 pub mod expiry;
 pub mod file_queue;
@@ -35,5 +34,4 @@ mod round;
 pub mod store;
 pub mod tails;
 
-#[doc(hidden)]
 pub use history::{HistoryRow, HistoryTable};

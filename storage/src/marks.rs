@@ -40,14 +40,9 @@ pub trait Marks: Debug + Send + Sync + 'static {
     /// Durably raises this broker's mark to at least `below_ms`, and returns it with the session in which it is valid.
     fn reserve(&self, below_ms: i64) -> BoxFuture<'_, Result<Mark, MarkError>>;
 
-    /// The highest mark that any broker has reserved before this was called, including dead brokers. 0 if there is none.
-    fn highest(&self) -> BoxFuture<'_, Result<i64, MarkError>>;
-
-    /// [`highest`](Self::highest), and the highest mark of brokers that may write without confirming, as older releases do.
-    #[doc(hidden)]
-    fn highest_and_unconfirmed(&self) -> BoxFuture<'_, Result<(i64, i64), MarkError>> {
-        Box::pin(async { self.highest().await.map(|highest| (highest, highest)) })
-    }
+    /// The highest mark that any broker has reserved before this was called, including dead brokers, and the highest of those marks
+    /// whose record does not say that its broker confirms. Each is 0 if there is none.
+    fn highest_and_unconfirmed(&self) -> BoxFuture<'_, Result<(i64, i64), MarkError>>;
 }
 
 /// Allows every id, for a store that fences its writes or that has only one writer.
@@ -63,7 +58,7 @@ impl Marks for NoMarks {
         Box::pin(std::future::ready(Ok(Mark { session: 0, below_ms: i64::MAX })))
     }
 
-    fn highest(&self) -> BoxFuture<'_, Result<i64, MarkError>> {
-        Box::pin(std::future::ready(Ok(0)))
+    fn highest_and_unconfirmed(&self) -> BoxFuture<'_, Result<(i64, i64), MarkError>> {
+        Box::pin(std::future::ready(Ok((0, 0))))
     }
 }

@@ -17,7 +17,6 @@ use crate::model::error::StoreError;
 
 /// One batch of a round.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct RoundPart {
     pub partition: i16,
     pub batch: PutBatch,

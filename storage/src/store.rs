@@ -61,13 +61,11 @@ pub trait MessageStore: Debug + Send + Sync + 'static {
     fn counters(&self) -> StoreCounters;
 
     /// The store's clock. The broker stores its corrections, and restores them before it opens a queue.
-    #[doc(hidden)]
     fn clock(&self) -> Option<Arc<GuardedClock>> {
         None
     }
 
     /// Makes the store count its memory in a broker's budgets. Call it before opening a queue.
-    #[doc(hidden)]
     fn use_budgets(&self, _budgets: StoreBudgets) {}
 
     /// Limits the caches of messages to `percent` of their configured sizes, until the next call. Must not wait for the disk.
@@ -91,7 +89,6 @@ pub trait MessageStore: Debug + Send + Sync + 'static {
     }
 
     /// Deletes the [waiting table](QueueStore::waiting_table) of a leftover that is about to be adopted. Spares an open queue.
-    #[doc(hidden)]
     fn forget_waiting<'a>(&'a self, _name: &'a str, _uid: Uuid) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(std::future::ready(Ok(())))
     }
@@ -205,7 +202,6 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     }
 
     /// Where subscribers record what became of their messages. Call it once per open queue.
-    #[doc(hidden)]
     fn history_table(&self) -> Option<Arc<dyn crate::HistoryTable>> {
         None
     }
@@ -216,7 +212,6 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// [`StoreError::NotHeld`] until the partition is acquired, which is required again after `clear` and after a write that failed or
     /// was cancelled, and after a scan that failed so. `acquire` may find an older state than the last write, but always a whole one.
     /// Lost rows are reported as [`StoreError::Damaged`]. `clear` affects only the partitions that this broker owns.
-    #[doc(hidden)]
     fn waiting_table(&self) -> Option<Arc<dyn DelayTable>> {
         None
     }
@@ -227,14 +222,12 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     }
 
     /// Pins the files that hold the queue's committed and delayed messages at one moment, and its history. Appends and retention continue.
-    #[doc(hidden)]
     fn pin_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
         let reason = "not supported by this store".to_owned();
         Box::pin(std::future::ready(Err(StoreError::Remote { what: "backing up a queue", reason, retryable: false })))
     }
 
     /// Pins the files of the [waiting table](Self::waiting_table), or a note of its omission if it is damaged.
-    #[doc(hidden)]
     fn pin_waiting_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
@@ -250,7 +243,6 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     fn set_share(&self, partitions: i16);
 
     /// The bytes that count towards the size limit, if that is known without a read. Expired messages may still be included.
-    #[doc(hidden)]
     fn used_bytes(&self) -> Option<u64> {
         None
     }
@@ -302,7 +294,6 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
 
 /// A directory of queue data, see [`MessageStore::stored_queues`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StoredQueue {
     pub name: String,
     /// Nil if the files do not tell.
@@ -323,7 +314,6 @@ impl StoredQueue {
 
 /// Messages that a new queue can adopt, see [`MessageStore::leftover`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Leftover {
     pub stored: StoredQueue,
     pub messages: u64,
@@ -344,7 +334,6 @@ impl Leftover {
 
 /// The unread messages of a partition, see [`QueueStore::backlog`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Backlog {
     pub count: Count,
     /// A lower bound for the id of the first of them, within the same block.

@@ -41,10 +41,6 @@ struct Entry<Q: ?Sized> {
     bytes: usize,
 }
 
-// These traits are part of the released API, and parking_lot's locks do not provide them.
-impl<Q: ?Sized> std::panic::UnwindSafe for Tails<Q> {}
-impl<Q: ?Sized> std::panic::RefUnwindSafe for Tails<Q> {}
-
 impl<Q: Tail + ?Sized> Tails<Q> {
     #[must_use]
     pub const fn new(limit_bytes: usize) -> Self {

@@ -31,9 +31,14 @@ impl Owner {
     }
 
     async fn with_timeout(url: &str, write_timeout: Duration) -> Self {
-        let (mut options, clock) = (StoreOptions::default(), Arc::new(ManualClock::at(START_MS)));
-        (options.tail_bytes, options.owns_everything, options.write_timeout) = (0, true, write_timeout);
-        options.reserves_space = false;
+        let clock = Arc::new(ManualClock::at(START_MS));
+        let options = StoreOptions {
+            tail_bytes: 0,
+            owns_everything: true,
+            write_timeout,
+            reserves_space: false,
+            ..StoreOptions::default()
+        };
         let database = Database::open(url.parse().unwrap()).await.unwrap();
         let store = PostgresStore::new(database, options, Arc::clone(&clock) as _, Arc::new(NoMarks));
         let spec = QueueSpec { name: "q".to_owned(), uid: Uuid::nil(), partitions: 1, ttl_ms: 60_000, limit: None };

@@ -22,9 +22,14 @@ pub(crate) struct Queues {
 
 impl Queues {
     pub(crate) async fn open(url: &str, count: u128) -> Self {
-        let (mut options, clock) = (StoreOptions::default(), Arc::new(ManualClock::at(START_MS)));
-        (options.tail_bytes, options.owns_everything, options.reserves_space) = (0, true, false);
-        options.write_timeout = 2 * PATIENCE;
+        let clock = Arc::new(ManualClock::at(START_MS));
+        let options = StoreOptions {
+            tail_bytes: 0,
+            owns_everything: true,
+            write_timeout: 2 * PATIENCE,
+            reserves_space: false,
+            ..StoreOptions::default()
+        };
         let store = PostgresStore::new(open(url).await.unwrap(), options, Arc::clone(&clock) as _, Arc::new(NoMarks));
         let spec = |n| QueueSpec { name: format!("q{n}"), uid: Uuid::from_u128(n), partitions: 1, ttl_ms: 60_000, limit: None };
         let all = join_all((0..count).map(|n| Queue::open(&store, spec(n)))).await.into_iter().map(Result::unwrap).collect();

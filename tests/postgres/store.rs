@@ -21,9 +21,8 @@ impl Schema {
     }
 
     async fn connect(&self, clock: Arc<ManualClock>, owns_everything: bool) -> Result<Arc<dyn MessageStore>, StoreError> {
-        let mut options = StoreOptions::default();
-        (options.tail_bytes, options.owns_everything) = (self.tail_bytes, owns_everything);
-        options.reserves_space = false;
+        let options =
+            StoreOptions { tail_bytes: self.tail_bytes, owns_everything, reserves_space: false, ..StoreOptions::default() };
         let database = Database::open(self.url.parse().unwrap()).await.unwrap();
         Ok(Arc::new(PostgresStore::new(database, options, clock, Arc::new(NoMarks))))
     }

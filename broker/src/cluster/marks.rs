@@ -131,10 +131,6 @@ impl Marks for BrokerMarks {
         Box::pin(self.move_up(below_ms))
     }
 
-    fn highest(&self) -> BoxFuture<'_, Result<i64, MarkError>> {
-        Box::pin(async { Ok(self.highest_and_unconfirmed().await?.0) })
-    }
-
     fn highest_and_unconfirmed(&self) -> BoxFuture<'_, Result<(i64, i64), MarkError>> {
         Box::pin(async move {
             // A look that is under way may have passed what we have to see; the one behind it serves all who wait by then.
@@ -188,7 +184,7 @@ mod tests {
         let first = Arc::new(EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap());
         let second = Arc::new(first.open_session().unwrap());
         let marks = of(&first, "a");
-        assert_eq!(marks.highest().await, Ok(0));
+        assert_eq!(marks.highest_and_unconfirmed().await, Ok((0, 0)));
         of(&second, "b").reserve(7_000).await.unwrap();
         second.close().await;
         marks.reserve(5_000).await.unwrap();
@@ -199,7 +195,10 @@ mod tests {
             assert_eq!(marks.highest_and_unconfirmed().await, Ok((5_000, 4_000)));
         }
         first.set(&paths::mark("b"), b"{", None).await.unwrap();
-        assert!(marks.highest().await.unwrap_err().reason.contains("/marks/b"), "a damaged one stops whoever has to know it");
+        assert!(
+            marks.highest_and_unconfirmed().await.unwrap_err().reason.contains("/marks/b"),
+            "a damaged one stops whoever has to know it"
+        );
     }
 
     #[tokio::test]
@@ -209,9 +208,9 @@ mod tests {
         let marks = of(&coordinator, "a");
         marks.reserve(9).await.unwrap();
         let under_way = marks.highest.lock().await;
-        let all = futures_util::future::join_all((0..50).map(|_| marks.highest()));
+        let all = futures_util::future::join_all((0..50).map(|_| marks.highest_and_unconfirmed()));
         let (all, ()) = tokio::join!(all, async { drop(under_way) });
-        assert!(all.iter().all(|found| *found == Ok(9)));
+        assert!(all.iter().all(|found| *found == Ok((9, 0))));
         assert_eq!(marks.looks.load(Ordering::SeqCst), 1);
     }
 }

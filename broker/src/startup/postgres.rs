@@ -47,8 +47,7 @@ pub fn open<'a>(
             )),
             _ => refuse(error.to_string()),
         })?;
-        let mut limits = StoreOptions::default();
-        limits.tail_bytes = tail_bytes;
+        let limits = StoreOptions { tail_bytes, ..StoreOptions::default() };
         let session = Arc::new(SessionOnly(Lease::new(&coordinator)));
         let store = PostgresStore::new(database, limits, Arc::new(SystemClock::default()), session);
         store.remember_ids_in(folder.path().join("acknowledged"));
@@ -94,7 +93,7 @@ impl Marks for SessionOnly {
         Box::pin(async { self.current().ok_or_else(|| MarkError { reason: "there is no session".to_owned() }) })
     }
 
-    fn highest(&self) -> BoxFuture<'_, Result<i64, MarkError>> {
-        Box::pin(async { Ok(0) })
+    fn highest_and_unconfirmed(&self) -> BoxFuture<'_, Result<(i64, i64), MarkError>> {
+        Box::pin(async { Ok((0, 0)) })
     }
 }

@@ -50,9 +50,13 @@ impl Stores {
             }
             Backend::HBase { options, own_tables } => {
                 let (metadata, cluster_id) = open_metadata(zookeeper.clone(), folder).await?;
-                let options =
-                    HBaseOptions { tail_bytes: memory.tail_cache, owns_everything: zookeeper.is_none(), ..(**options).clone() };
-                let store = open_hbase(options, *own_tables, folder, &metadata).await?;
+                let options = HBaseOptions {
+                    tail_bytes: memory.tail_cache,
+                    owns_everything: zookeeper.is_none(),
+                    own_tables: *own_tables,
+                    ..(**options).clone()
+                };
+                let store = open_hbase(options, folder, &metadata).await?;
                 ((metadata, cluster_id), store)
             }
             #[cfg(feature = "postgres")]
@@ -129,7 +133,6 @@ fn open_embedded(folder: &DataFolder) -> Result<EmbeddedCoordinator, StartError>
 /// Waits for HBase indefinitely, unless another kind of server answers at its address.
 async fn open_hbase(
     hbase: HBaseOptions,
-    own_tables: bool,
     folder: &DataFolder,
     metadata: &MetadataStore,
 ) -> Result<Arc<dyn StoreAdmin>, StartError> {
@@ -141,11 +144,7 @@ async fn open_hbase(
         let began = tokio::time::Instant::now();
         let opened = async {
             let (clock, marks) = (Arc::new(SystemClock::default()), Arc::clone(&marks));
-            let store = if own_tables {
-                HBaseStore::open_with_own_tables(hbase.clone(), clock, marks).await?
-            } else {
-                HBaseStore::open(hbase.clone(), clock, marks).await?
-            };
+            let store = HBaseStore::open(hbase.clone(), clock, marks).await?;
             let cluster = store.cluster_id().await?;
             Ok((store, cluster))
         };
@@ -163,7 +162,7 @@ async fn open_hbase(
         }
         tokio::time::sleep_until(began + WAIT_LOG_INTERVAL).await;
     };
-    let kind = store_kind::hbase(cluster, store.namespace(), own_tables);
+    let kind = store_kind::hbase(cluster, store.namespace(), hbase.own_tables);
     store_kind::check(metadata, &kind).await?;
     Ok(Arc::new(store))
 }

@@ -97,7 +97,6 @@ macro_rules! coordinator_conformance {
     };
 }
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! conformance_tests {
     ($harness:ty, $($module:ident { $($name:ident,)* })*) => {

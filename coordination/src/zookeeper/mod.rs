@@ -51,7 +51,6 @@ use crate::{
 };
 
 /// What tests set and nobody else needs to.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Tuning {
     /// Everything watched is read again within this time, though nothing is heard of it.
@@ -88,7 +87,6 @@ impl ZooKeeperCoordinator {
         Self::start_tuned(options, Tuning::default())
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn start_tuned(options: ZooKeeperOptions, tuning: Tuning) -> Self {
         Self::start_with(options, tuning, Rights::Creator)

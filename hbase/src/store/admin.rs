@@ -19,10 +19,6 @@ use crate::table::{self, MayGoOn};
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl StoreAdmin for HBaseStore {
-    fn is_remote(&self) -> bool {
-        true
-    }
-
     fn capabilities(&self) -> Capabilities {
         Capabilities::shared("HBase")
     }

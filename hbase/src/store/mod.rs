@@ -70,30 +70,12 @@ impl HBaseStore {
     ///
     /// # Errors
     /// When HBase cannot be reached, or what answers is no Thrift2 gateway.
-    pub async fn open(options: HBaseOptions, clock: Arc<dyn Clock>, marks: Arc<dyn Marks>) -> Result<Self, StoreError> {
-        Self::connect(options, StateTables::common(), clock, marks).await
-    }
-
-    /// Like [`open`](Self::open), but keeps partition state and delayed messages in the queues' namespace instead of in `hqueue`.
-    /// All stores that ever serve a namespace must be opened the same way.
-    ///
-    /// # Errors
-    /// As for [`open`](Self::open).
-    pub async fn open_with_own_tables(
+    pub fn open(
         options: HBaseOptions,
-        clock: Arc<dyn Clock>,
-        marks: Arc<dyn Marks>,
-    ) -> Result<Self, StoreError> {
-        let tables = StateTables::own(&options.namespace);
-        Self::connect(options, tables, clock, marks).await
-    }
-
-    fn connect(
-        options: HBaseOptions,
-        tables: StateTables,
         clock: Arc<dyn Clock>,
         marks: Arc<dyn Marks>,
     ) -> BoxFuture<'static, Result<Self, StoreError>> {
+        let tables = if options.own_tables { StateTables::own(&options.namespace) } else { StateTables::common() };
         Box::pin(async move {
             let engine = Engine::new(options.engine(), Arc::clone(&clock), marks);
             let mut shared = Shared::new(options, clock, tables);

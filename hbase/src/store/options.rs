@@ -37,6 +37,9 @@ pub struct HBaseOptions {
     /// The store is the only one, and acquires every partition of a queue when the queue is opened. Default false: partitions are
     /// acquired one by one.
     pub owns_everything: bool,
+    /// Keep partition state and delayed messages in the queues' namespace instead of in `hqueue`. All stores that ever serve a
+    /// namespace must agree on this. Default false.
+    pub own_tables: bool,
 }
 
 /// Regions of a table whose making does not say how many.
@@ -60,6 +63,7 @@ impl HBaseOptions {
             table_patience: Duration::from_secs(120),
             delete_after: Some(Duration::from_secs(60)),
             owns_everything: false,
+            own_tables: false,
         }
     }
 

@@ -1,4 +1,4 @@
-//! The outbox in an application's database. **Unstable**: it is public only for HQueue's own crates.
+//! The outbox in an application's database.
 //!
 //! The active relay holds an advisory lock, and makes all its changes on the connection that holds it. A relay that has lost the
 //! lock therefore cannot change the outbox.

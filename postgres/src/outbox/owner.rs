@@ -23,7 +23,6 @@ const REPLACE: &str = "
     ON CONFLICT (single) DO UPDATE SET cluster = $1, since = excluded.since WHERE owner.cluster <> $1";
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Owner {
     /// The schema has version 1, which cannot record one.
     Unsupported,

@@ -67,7 +67,6 @@ const LANES: u16 = 2;
 
 /// The limits of a [`PostgresStore`].
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct StoreOptions {
     /// Recent messages of all queues stay in memory up to this size. Default 256 MiB.
     pub tail_bytes: usize,
@@ -220,10 +219,6 @@ impl MessageStore for PostgresStore {
 }
 
 impl StoreAdmin for PostgresStore {
-    fn is_remote(&self) -> bool {
-        true
-    }
-
     fn capabilities(&self) -> Capabilities {
         Capabilities::shared("PostgreSQL")
     }

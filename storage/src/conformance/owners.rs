@@ -39,10 +39,6 @@ impl Marks for Session {
         })
     }
 
-    fn highest(&self) -> BoxFuture<'_, Result<i64, MarkError>> {
-        Box::pin(async { Ok(self.highest_ms.load(SeqCst)) })
-    }
-
     fn highest_and_unconfirmed(&self) -> BoxFuture<'_, Result<(i64, i64), MarkError>> {
         Box::pin(async { Ok((self.highest_ms.load(SeqCst), 0)) })
     }

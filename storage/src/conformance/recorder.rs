@@ -14,10 +14,6 @@ pub struct Recorder {
     told: Notify,
 }
 
-// These traits are part of the released API, and parking_lot's locks do not provide them.
-impl std::panic::UnwindSafe for Recorder {}
-impl std::panic::RefUnwindSafe for Recorder {}
-
 impl Recorder {
     /// How often it was told of the partition.
     pub fn commits(&self, partition: i16) -> u64 {

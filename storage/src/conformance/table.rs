@@ -5,7 +5,6 @@ use super::{
 };
 
 /// Hands the names of all cases to another macro.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! each_conformance_case {
     ($then:path => $($arguments:tt)*) => {
@@ -111,7 +110,6 @@ macro_rules! each_conformance_case {
 }
 
 /// The cases of stores that keep a queue within a size.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! each_limit_case {
     ($then:path => $($arguments:tt)*) => {
@@ -134,7 +132,6 @@ macro_rules! each_limit_case {
 }
 
 /// The cases of stores that brokers share.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! each_shared_case {
     ($then:path => $($arguments:tt)*) => {
@@ -203,7 +200,6 @@ macro_rules! shared_conformance_tests {
     };
 }
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __conformance_tests {
     (($harness:expr) $($file:ident::{ $($case:ident,)* })*) => {

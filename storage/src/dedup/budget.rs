@@ -2,65 +2,38 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
-use std::sync::{Arc, LazyLock, Weak};
 
 use hqueue_budget::{Budget, Reservation, Share, Tenant};
-use parking_lot::Mutex;
 
 /// The memory of one entry, including its part of a half-full tree.
 const KEY_BYTES: usize = 160;
 const PRODUCER_BYTES: usize = 500;
 
-/// For the tables outside a broker.
-static OF_PROCESS: LazyLock<ReceiptMemory> =
-    LazyLock::new(|| ReceiptMemory::new(Budget::new(usize::MAX, Share::ThreeQuarters), Budget::new(usize::MAX, Share::All)));
-/// For [`memory_used`].
-static ALL: Mutex<Vec<Weak<Budgets>>> = Mutex::new(Vec::new());
-
-/// Limits the memory of idempotency keys in this process to `bytes`, and that of producers' sequence numbers to a quarter as much.
-/// There is no limit by default. Stored receipts are always loaded, even beyond it. A broker's store follows its own memory limit.
-pub fn limit_memory(bytes: usize) {
-    OF_PROCESS.0.keys.set_max(bytes);
-    OF_PROCESS.0.producers.set_max(bytes / 4);
-}
-
-/// The estimated memory of all receipt tables in this process, in bytes.
-#[must_use]
-pub fn memory_used() -> usize {
-    ALL.lock().iter().filter_map(Weak::upgrade).map(|budgets| budgets.keys.used() + budgets.producers.used()).sum()
-}
-
-/// What the receipt tables of a store share. The default is that of the process.
+/// What the receipt tables of a store share. Stored receipts are always loaded, even beyond these budgets.
 #[derive(Clone, Debug)]
-pub(crate) struct ReceiptMemory(Arc<Budgets>);
-
-#[derive(Debug)]
-struct Budgets {
+pub(crate) struct ReceiptMemory {
     keys: Budget,
     producers: Budget,
 }
 
 impl Default for ReceiptMemory {
+    /// Without a limit, for the tables outside a broker.
     fn default() -> Self {
-        OF_PROCESS.clone()
+        Self::new(Budget::new(usize::MAX, Share::ThreeQuarters), Budget::new(usize::MAX, Share::All))
     }
 }
 
 impl ReceiptMemory {
-    pub(crate) fn new(keys: Budget, producers: Budget) -> Self {
-        let budgets = Arc::new(Budgets { keys, producers });
-        let mut all = ALL.lock();
-        all.retain(|budgets| budgets.strong_count() > 0);
-        all.push(Arc::downgrade(&budgets));
-        Self(budgets)
+    pub(crate) const fn new(keys: Budget, producers: Budget) -> Self {
+        Self { keys, producers }
     }
 
     pub(super) fn for_keys(&self) -> Account {
-        Account::new(&self.0.keys, KEY_BYTES)
+        Account::new(&self.keys, KEY_BYTES)
     }
 
     pub(super) fn for_producers(&self) -> Account {
-        Account::new(&self.0.producers, PRODUCER_BYTES)
+        Account::new(&self.producers, PRODUCER_BYTES)
     }
 }
 

@@ -8,7 +8,6 @@ mod table;
 use futures_util::future::BoxFuture;
 
 pub(crate) use self::budget::ReceiptMemory;
-pub use self::budget::{limit_memory, memory_used};
 pub use self::receipt::{Identity, Receipt, Tag};
 pub use self::table::{MAX_KEYS, ReceiptTable, Skipped};
 use crate::model::append::IdRuns;

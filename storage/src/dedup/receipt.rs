@@ -31,7 +31,6 @@ pub enum Identity {
 
 /// Asks a store to append a batch at most once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Tag {
     pub identity: Identity,
     /// How long the put is remembered.
@@ -105,7 +104,6 @@ impl Receipt {
     pub const LEN: usize = 49;
 
     /// Whether the receipt has to be kept. It does not record its window, so after a correction of the clock this errs towards yes.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_needed(&self, now: &GuardedTime) -> bool {
         let extends = |period: &Correction| {
@@ -118,7 +116,6 @@ impl Receipt {
     }
 
     /// No receipt that expires before the returned time [is needed](Self::is_needed).
-    #[doc(hidden)]
     #[must_use]
     pub fn needed_from_ms(now: &GuardedTime) -> i64 {
         let recent = now.corrections().filter(|period| period.corrected_at_ms().saturating_add(MAX_WINDOW_MS) > now.earliest_ms);
@@ -138,13 +135,11 @@ impl Receipt {
     }
 
     /// The [chain](Tag::in_chain) of the put, for a store that has to keep it beside the encoded receipt.
-    #[doc(hidden)]
     #[must_use]
     pub const fn chain(&self) -> Option<NonZeroU32> {
         self.chain
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_chain(self, chain: Option<NonZeroU32>) -> Self {
         Self { chain, ..self }

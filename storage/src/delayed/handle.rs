@@ -13,7 +13,6 @@ pub struct Handle {
 
 #[derive(Debug, thiserror::Error)]
 #[error("invalid handle: expected the 32 hexadecimal digits that the delayed put returned")]
-#[non_exhaustive]
 pub struct InvalidHandle;
 
 impl Handle {
@@ -29,7 +28,6 @@ impl Handle {
     }
 
     /// A listing after this handle starts with the puts that are due at `due_ms`.
-    #[doc(hidden)]
     #[must_use]
     pub fn last_before(due_ms: i64) -> Self {
         Self { due_ms: due_ms.clamp(1, 1 << 47) - 1, partition: i16::MAX, sequence: u64::MAX }

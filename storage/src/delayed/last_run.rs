@@ -17,7 +17,6 @@ const VALUE_BYTES: usize = 24;
 
 /// An occurrence of a schedule that has entered its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LastRun {
     pub handle: Handle,
     /// Milliseconds since 1970 UTC.

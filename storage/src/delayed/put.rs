@@ -137,7 +137,6 @@ impl NewPut {
 
 /// A durable put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Scheduled {
     pub handle: Handle,
     /// The handle is that of an earlier put with the same idempotency key, or of the pending put that was kept.
@@ -148,7 +147,6 @@ pub struct Scheduled {
 
 /// Why one put of a group was not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Rejection {
     #[error("a delayed put needs at least one message, and all must be well-formed")]
     Invalid,
@@ -167,7 +165,6 @@ pub enum Rejection {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Cancellation {
     /// None of this many messages will enter the partition.
     Cancelled(u32),

@@ -15,17 +15,13 @@ const LATE_MS: i64 = (4950 - 1970) * 31_556_952_000;
 const MAX_ZONE_CHANGE_MS: i64 = 12 * 3_600_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Recurrence {
-    #[non_exhaustive]
     Every { ms: i64 },
-    #[non_exhaustive]
     Cron { expression: String, zone: String },
 }
 
 /// Where the occurrences of a new schedule begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Start {
     Now,
     After(i64),
@@ -46,7 +42,6 @@ impl Start {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum BadRecurrence {
     #[error("the interval of a schedule must be positive")]
     Interval,

@@ -51,7 +51,6 @@ pub(super) const NEVER: i64 = i64::MAX;
 
 /// The size of what is pending.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Totals {
     pub messages: u64,
     /// In stored form.

@@ -89,7 +89,6 @@ impl Schedule {
     }
 
     /// The puts that the latest operation has released, cancelled or replaced, if it has succeeded and reported any.
-    #[doc(hidden)]
     pub fn take_removed(&self) -> Vec<Handle> {
         self.rows.take_removed()
     }
@@ -340,7 +339,6 @@ impl Schedule {
     }
 
     /// Releases one pending put at once, whenever it is due. Returns the number of messages, which is 0 for a recurring put.
-    #[doc(hidden)]
     pub async fn release_early(&mut self, handle: Handle, now_ms: i64) -> Result<usize, StoreError> {
         let Some(put) = self.rows.put_at(handle).await?.filter(|put| put.recurrence().is_none()) else { return Ok(0) };
         let puts = std::slice::from_ref(&put);

@@ -73,7 +73,6 @@ pub enum Value {
 /// 1  key length   …  key   1  1 = present, 0 = deleted   4  value length, or bytes freed   …  value
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Change {
     pub key: Bytes,
     pub value: Value,

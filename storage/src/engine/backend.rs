@@ -98,19 +98,16 @@ pub trait Backend: Debug + Send + Sync + 'static {
 
     /// Where subscribers record their waiting messages. It must be independent of the delayed messages, and only a partition's owner
     /// may acquire or clear it. The engine keeps the calls for a partition apart, and refuses those that need `acquire` first.
-    #[doc(hidden)]
     fn waiting_table(&self, _partitions: &Arc<Partitions<Self::State>>) -> Option<Arc<dyn DelayTable>> {
         None
     }
 
     /// The queue's history. It needs no ownership, and must refuse calls once [`Partitions::is_closed`].
-    #[doc(hidden)]
     fn history_table(&self, _partitions: &Arc<Partitions<Self::State>>) -> Option<Arc<dyn HistoryTable>> {
         None
     }
 
     /// See [`QueueStore::used_bytes`](crate::store::QueueStore::used_bytes).
-    #[doc(hidden)]
     fn used_bytes(&self, _partitions: &Partitions<Self::State>) -> Option<u64> {
         None
     }

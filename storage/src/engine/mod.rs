@@ -1,4 +1,4 @@
-//! The engine of stores that brokers share. **Unstable**: it is public only for HQueue's own store crates.
+//! The engine of stores that brokers share.
 //!
 //! The engine does what does not depend on the database: it tracks which partitions this broker owns, assigns ids and running
 //! numbers, deduplicates, groups appends into writes, publishes them in order, caches the tail and hides expired messages. A store

@@ -14,8 +14,7 @@ const MAX_OFFSETS: usize = 8;
 /// The two clocks are read one after the other, so their difference varies. A delay may end this much later for that.
 const JITTER_MS: i64 = 50;
 
-/// A period in which a clock was behind. This type is unstable, and public only for HQueue's own crates.
-#[doc(hidden)]
+/// A period in which a clock was behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Correction {
     /// What the wrong clock showed at the start of the period. This also identifies the period.

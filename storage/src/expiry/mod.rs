@@ -33,7 +33,6 @@ pub const BELIEVED_AFTER_MS: i64 = 600_000;
 
 /// A reading of the guarded clock. Times are in milliseconds since 1970 UTC, and are equal unless a jump is doubted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GuardedTime {
     /// Decides what has expired or is due.
     pub earliest_ms: i64,
@@ -196,10 +195,6 @@ struct State {
     periods: Periods,
 }
 
-// These traits are part of the released API, and parking_lot's locks do not provide them.
-impl std::panic::UnwindSafe for SharedExpiryClock {}
-impl std::panic::RefUnwindSafe for SharedExpiryClock {}
-
 impl SharedExpiryClock {
     /// Believes the wall clock as it is now.
     #[must_use]
@@ -284,8 +279,7 @@ fn log_report(report: ClockReport) {
     }
 }
 
-/// A store's clock together with its guard. This type is unstable, and public only for HQueue's own crates.
-#[doc(hidden)]
+/// A store's clock together with its guard.
 #[derive(Debug)]
 pub struct GuardedClock {
     clock: Arc<dyn Clock>,

@@ -1,4 +1,4 @@
-//! Reads everything that a data directory stores, to move it to another store. This is not a stable API.
+//! Reads everything that a data directory stores, to move it to another store.
 //!
 //! The directory is recovered as at a start, but on an overlay, so none of its files changes. Expiry is held, and is left to the other store.
 

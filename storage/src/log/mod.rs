@@ -23,7 +23,6 @@ mod store;
 mod thread_pool;
 mod write;
 
-#[doc(hidden)]
 pub use export::{Export, ExportedQueue, ExportedRows};
 pub use options::{BadOption, StoreOptions};
 pub use pins::pin_skipped_queue;

@@ -31,7 +31,6 @@ struct PinnedSegment {
 }
 
 /// What a backup needs in place of a queue that it leaves out, so that a restore takes that queue for offline and not for empty.
-#[doc(hidden)]
 #[must_use]
 pub fn pin_skipped_queue(data: &Path, name: &str, uid: Uuid) -> PinnedFile {
     let entry = ((uid, name.to_owned()), Expected::default());

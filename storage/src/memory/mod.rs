@@ -19,10 +19,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-#[doc(hidden)]
 pub use self::history::{HistoryRows, MemoryHistory};
 use self::queue::{MemoryQueue, QueueData};
-#[doc(hidden)]
 pub use self::table::{MemoryTable, TableRows};
 use crate::clock::{Clock, SystemClock};
 use crate::expiry::{GuardedTime, SharedExpiryClock};

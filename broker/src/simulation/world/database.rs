@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use hqueue_metadata::paths;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::HistoryTable;
-use hqueue_storage::admin::StoreAdmin;
+use hqueue_storage::admin::{Capabilities, StoreAdmin};
 use hqueue_storage::budgets::StoreBudgets;
 use hqueue_storage::clock::Clock;
 use hqueue_storage::delayed::DelayTable;
@@ -164,8 +164,8 @@ impl MessageStore for Store {
 }
 
 impl StoreAdmin for Store {
-    fn is_remote(&self) -> bool {
-        true
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::shared("the store")
     }
 
     fn detach<'a>(&'a self, name: &'a str, uid: Uuid) -> BoxFuture<'a, ()> {

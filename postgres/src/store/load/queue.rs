@@ -21,7 +21,6 @@ const STATEMENT_BYTES: usize = 4 << 20;
 
 /// The two tables of a queue that are stored in `delayed`.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum RowKind {
     Delayed,
     Waiting,

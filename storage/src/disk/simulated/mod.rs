@@ -48,10 +48,6 @@ struct State {
     locks: HashSet<PathBuf>,
 }
 
-// These traits are part of the released API, and parking_lot's locks do not provide them.
-impl std::panic::UnwindSafe for SimulatedDisk {}
-impl std::panic::RefUnwindSafe for SimulatedDisk {}
-
 impl SimulatedDisk {
     /// An empty disk with power and endless space, folder `/` only.
     #[must_use]

@@ -26,7 +26,6 @@ use crate::store::StoredQueue;
 
 /// The result of [`verify`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Report {
     pub format_version: u32,
     /// The directories that have segments.
@@ -38,7 +37,6 @@ pub struct Report {
 }
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct VerifiedQueue {
     pub stored: StoredQueue,
     /// Messages that are not recorded as removed, including damaged ones. `None` if the log cannot be read.
@@ -48,7 +46,6 @@ pub struct VerifiedQueue {
 
 /// Something that was found in a file or directory.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Finding {
     pub path: PathBuf,
     pub description: String,
