@@ -5,9 +5,9 @@ use tokio_postgres::error::SqlState;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind};
 
-/// Raised by a change that an older broker would mishandle.
+/// The version of the schema. A broker refuses one that it does not know.
 pub(crate) const FORMAT: i32 = 1;
-/// The format while `hqueue migrate` fills the schema. Every release refuses it.
+/// The format while `hqueue migrate` fills the schema. No broker starts on it.
 pub(crate) const UNFINISHED_COPY: i32 = -1;
 
 /// Run once, in one transaction with the `format` table. A table that goes missing later is never created again empty.

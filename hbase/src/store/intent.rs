@@ -7,7 +7,7 @@
 //!
 //! An intent is a cell in the row of the first message: `index:k` for an idempotency key, `index:p` for a producer. Its value is the
 //! [`Receipt`], followed by the row keys of the start and end of [`Intent::resolved`]. A put in a chain adds the number of that chain, in
-//! 4 bytes, which brokers up to 0.1.4 ignore.
+//! 4 bytes.
 
 use std::collections::VecDeque;
 use std::num::NonZeroU32;

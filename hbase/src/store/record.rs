@@ -9,8 +9,8 @@
 //!             4  largest message          8  latest arrival
 //!             8 + 2  out of order up to   8 + 2 + 8  truncated up to, number behind it
 //!             1  steps of expiry, each 8 + 2 + 8: up to which id, what arrived before when
-//!             8  key window; only if the partition has intents. The first release ignores it
-//!             8 + 2  floor; only in an owner's last record. Releases up to 0.1.0 ignore it
+//!             8  key window; only if the partition has intents
+//!             8 + 2  floor; only in an owner's last record
 //! ```
 //! All numbers are big-endian. The cell's timestamp is the record's version. It is derived from ids, and rises with every write, also
 //! across owners. Each owner writes a much higher version before its first row, so a former owner's late record changes nothing.

@@ -1,10 +1,10 @@
-//! The advisory locks by which relays exclude and recognize each other. Their keys are the same in all releases.
+//! The advisory locks by which relays exclude and recognize each other. Their keys must not change, because relays overlap during an upgrade.
 //!
 //! | Key | Mode | Held by |
 //! |---|---|---|
 //! | "hqoutbox" | Exclusive | The active relay |
-//! | "hqoc", and the fingerprint of a cluster id | Shared | Each relay of that cluster, since 0.1.3 |
-//! | "hqob", and the fingerprint of a broker's name and address | Shared | The relay of that broker, since 0.1.3 |
+//! | "hqoc", and the fingerprint of a cluster id | Shared | Each relay of that cluster |
+//! | "hqob", and the fingerprint of a broker's name and address | Shared | The relay of that broker |
 //!
 //! Every role can read `pg_locks`, and a lock ends with its session, so this needs no table and is never out of date.
 
@@ -46,7 +46,7 @@ impl Fingerprint {
     }
 }
 
-/// The session that has the outbox's lock. A relay of 0.1.2 has no fingerprints.
+/// The session that has the outbox's lock. It has no fingerprints unless it also holds the shared locks.
 #[derive(Debug)]
 pub struct Holder {
     pub cluster: Option<Fingerprint>,
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fingerprints_are_frozen() {
+    fn fingerprints_do_not_change() {
         assert_eq!(Fingerprint::of_cluster("foobar"), Fingerprint(0xbf9c_f968));
         assert_eq!(Fingerprint::of_broker("a", "b:1"), Fingerprint::of_cluster("a b:1"));
     }

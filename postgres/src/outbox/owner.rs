@@ -9,7 +9,7 @@ use super::session::Session;
 use super::source::{Source, query};
 use crate::error::{Error, ErrorKind};
 
-/// The values of `hqueue_outbox.version()` with which this release can relay.
+/// The values of `hqueue_outbox.version()` with which a relay works.
 const VERSIONS: [&str; 2] = ["1", "2"];
 /// Longer than the session of a frozen relay lasts.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(15);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_protocol::id::MessageId;
 
-/// In `claims.positions`, this follows the positions and precedes an `ID=MILLISECONDS` for each delayed row. 0.1.2 ignores both.
+/// In `claims.positions`, this follows the positions and precedes an `ID=MILLISECONDS` for each delayed row.
 const DUE_TIMES: &str = "due";
 
 /// A message that waits in the outbox.
@@ -69,7 +69,7 @@ pub struct Claim {
     pub rows: BTreeMap<i64, i16>,
     /// Where a search for the batch starts in each of those partitions.
     pub positions: BTreeMap<i16, MessageId>,
-    /// The due time of each row that was delayed when it was claimed, by id. A claim of 0.1.2 has no such record.
+    /// The due time of each row that was delayed when it was claimed, by id. `None` if `positions` lacks the entry `due`.
     pub due_ms: Option<BTreeMap<i64, i64>>,
 }
 

@@ -27,7 +27,7 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Arc<Engine<PostgresBackend>
     tokio::join!(sweep(&shared, &engine, &*marks), delete_orphans(&shared, &*marks));
 }
 
-/// Deletes what is left of dropped queues, as by an older broker. It runs once after each start.
+/// Deletes what is left of dropped queues. It runs once after each start.
 async fn delete_orphans(shared: &Shared, marks: &dyn Marks) {
     loop {
         if marks.current().is_some() {

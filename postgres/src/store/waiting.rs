@@ -1,4 +1,4 @@
-//! The record of waiting messages. Its rows are in `delayed` under the queue's uid followed by `w`, where older brokers do not look.
+//! The record of waiting messages. Its rows are in `delayed` under the queue's uid followed by `w`.
 //!
 //! A failover can lose the last commits, and a write on top of that would leave a record with a hole. So a partition is acquired on
 //! one server, and scans and writes fail on any other.
@@ -163,7 +163,7 @@ pub(super) async fn forget(pool: &Pool, uid: Uuid) -> Result<(), StoreError> {
     delete_at_once(pool, uid, &format!("owner = ANY('{{{}}}'::int8[])", owners.join(","))).await.map_err(failed(WRITING))
 }
 
-/// Deletes the records that are left of dropped queues, as by an older broker.
+/// Deletes the records that are left of dropped queues.
 pub(super) async fn delete_orphans(pool: &Pool) -> Result<(), Error> {
     // Visits one row of each queue.
     const ORPHANS: &str = "

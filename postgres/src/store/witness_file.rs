@@ -73,7 +73,7 @@ mod tests {
 
     use super::*;
 
-    /// As version 0.1.3 writes it.
+    /// The stored form, which must stay readable.
     const LINE: &str = "00000000-0000-0000-0000-000000000007 0=1700000000000:12 3=1700000000001:0\n";
 
     #[test]

@@ -1,7 +1,7 @@
 //! Compares a backup with its list of files.
 //!
-//! The list describes the directory only until a broker runs on it. This release then deletes the list, but earlier ones leave it there.
-//! Every release creates files that no backup has, so a list that is next to one of them is ignored.
+//! The list describes the directory only until a broker runs on it, which deletes the list. A used directory may still have a stale one.
+//! Every broker creates files that no backup has, so a list that is next to one of them is ignored.
 //!
 //! An interrupted copy of a backup can lack any files, including the list. The format file says whether there was a list, and every backup
 //! has a format file, so a copy that has neither is incomplete too.
@@ -90,7 +90,7 @@ impl<'a> Listed<'a> {
     }
 }
 
-/// Whether this is a backup, of any release, on which no broker has run. Such a directory has no interrupted write.
+/// Whether this is a backup, with or without a list, on which no broker has run. Such a directory has no interrupted write.
 pub fn is_unused(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
     Ok(disk.exists(&data.join(FORMAT_FILE))? && !has_been_used(disk, data)?)
 }

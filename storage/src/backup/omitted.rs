@@ -1,6 +1,6 @@
 //! Says which records of waiting messages a backup lacks because they were damaged.
 //!
-//! Each has a file `omitted-records/<queue>` with the error. Every client copies such a file, and earlier releases ignore it.
+//! Each has a file `omitted-records/<queue>` with the error. A client copies it like any other file.
 
 use std::ffi::OsStr;
 use std::path::Path;

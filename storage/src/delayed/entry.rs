@@ -6,8 +6,6 @@
 //! rule     0: none    1: interval (8)    2: length (2) and expression, length (2) and zone
 //! start    0: now    1: after a delay    2: at a time
 //! ```
-//!
-//! Brokers before 0.1.2 read kind 2 as 0.
 
 use bytes::{Buf, BufMut};
 

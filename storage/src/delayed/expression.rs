@@ -10,7 +10,8 @@ const RANGES: [(u32, u32); 5] = [(0, 59), (0, 23), (1, 31), (1, 12), (0, 6)];
 /// The longest interval that a schedule can have.
 const MAX_INTERVAL_DAYS: u32 = 366;
 
-/// Normalizes spaces and letter case. A step such as `5/15` becomes `5-59/15`, which a 0.1.3 broker can evaluate too.
+/// Normalizes spaces and letter case. A step such as `5/15` becomes `5-59/15`. Stored schedules have this form, and a
+/// repeated declaration is compared with it.
 pub(super) fn normalize(typed: &str) -> Result<String, BadRecurrence> {
     let expression = typed.split_whitespace().collect::<Vec<_>>().join(" ");
     if expression.starts_with('@') {
@@ -31,7 +32,7 @@ pub(super) fn normalize(typed: &str) -> Result<String, BadRecurrence> {
     }))
 }
 
-/// Writes the weekdays `5-6L` as `5-6#L`, the only spelling that brokers before 0.1.6 can evaluate.
+/// Writes the weekdays `5-6L` as `5-6#L`, which is their stored spelling.
 fn mark_last_weekdays(expression: &str) -> String {
     let Some((others, weekdays)) = expression.rsplit_once(' ') else { return expression.to_owned() };
     let mark = |item: &str| match item.strip_suffix('L') {
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_weekdays_of_a_range_are_stored_as_older_brokers_read_them() {
+    fn the_last_weekdays_of_a_range_are_stored_with_a_hash_sign() {
         for (typed, stored) in [("5-6l", "5-6#L"), ("0L,1-5/2L", "0L,1-5/2#L"), ("MON-FRI#L", "MON-FRI#L")] {
             let stored = format!("0 0 * JUN-JUL {stored}");
             assert_eq!(normalize(&format!("0 0 * jun-jul {typed}")).unwrap(), stored);

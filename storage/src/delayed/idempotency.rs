@@ -29,7 +29,7 @@ impl PutKey {
         Self { hash: key_hash, content: content_hash, other_contents: [content_hash; 2], expires_ms }
     }
 
-    /// Adds the hashes that other releases store for the same content. An earlier put with one of them is a duplicate too.
+    /// Adds the other forms of hash that a stored key may have for the same content. An earlier put with one of them is a duplicate too.
     #[must_use]
     pub const fn also_matching(self, other_contents: [u64; 2]) -> Self {
         Self { other_contents, ..self }

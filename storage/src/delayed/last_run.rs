@@ -1,7 +1,7 @@
 //! The latest released occurrence of a schedule.
 //!
-//! Its row is written and deleted with the pending occurrence, and has that one's position as its key. A broker before 0.1.6 ignores
-//! the row and gives the schedule another position, so an outdated row is never found.
+//! Its row is written and deleted with the pending occurrence, and has that one's position as its key. A table may have rows under
+//! positions that a schedule has left. They are never found, and do no harm.
 
 use bytes::{Buf, BufMut};
 

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sunday_that_an_older_broker_stored_does_not_stand_for_monday() {
+    fn a_stored_sunday_does_not_stand_for_monday() {
         let weekdays = cron("0 1,23 */1 * 1-5", "UTC").unwrap();
         assert_eq!(weekdays.successor(ms("2030-01-06T23:00"), 0), Ok(ms("2030-01-07T01:00")));
     }

@@ -17,8 +17,7 @@
 //! x expiry, key hash    empty
 //! ```
 //!
-//! The version is 2 exactly while a named put is pending, which keeps brokers before 0.1.3 away from the partition's rows. Brokers before
-//! 0.1.2 ignore the `c` row and the first position of a release.
+//! The version is 2 exactly while a named put is pending.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -24,8 +24,8 @@ pub(super) const READ_BYTES: usize = 1 << 20;
 /// The name of a header, and its new value or `None` to remove it.
 type Edit<'a> = (&'static str, Option<&'a [u8]>);
 
-/// The messages of a put in stored form, with their headers. Those of an earlier release are replaced, because a consumer may delay
-/// a message again.
+/// The messages of a put in stored form, with their headers. Headers from a previous delay are replaced, because a consumer may
+/// delay a message again.
 pub(super) fn stamp<'a>(
     messages: impl Iterator<Item = Result<StoredMessage<'a>, WireError>>,
     handle: Handle,

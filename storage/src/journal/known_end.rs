@@ -1,7 +1,7 @@
 //! Remembers where a closed journal ended, so that a file that was cut short is not taken for one with a torn tail.
 //!
 //! `<journal>.end` has one line: the journal's epoch and its length, in decimal. A journal only grows within an epoch, so the line stays
-//! true if a release that ignores it uses the journal. It is not synced, because losing it only loses the check.
+//! true if the journal is appended to afterwards. It is not synced, because losing it only loses the check.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The record of waiting messages has the same rows with `H` and `R`. Its marker is that of the partition, followed by `w` and the
-//! partition again. An older broker thus deletes them all with the queue, and at most takes the partition for one with delayed messages.
+//! partition again. It thus lies among the queue's other markers, and is deleted with them.
 //!
 //! HBase changes only single rows atomically. A write therefore commits by a compare-and-set on the partition's head row, which also
 //! fences former owners. Its changes are then applied with the version as their timestamp, so applying them late or twice is harmless,

@@ -34,7 +34,7 @@ pub(in crate::store) struct HBaseHistory {
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
     is_readable: bool,
-    /// The queue's TTL when the table was prepared. An older broker alters a queue without its history.
+    /// The queue's TTL when the table was prepared. The table is prepared again when that changes.
     ttl_ms: Option<i64>,
 }
 

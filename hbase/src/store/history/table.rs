@@ -78,7 +78,7 @@ pub(in crate::store) async fn remove(shared: &Shared, incarnation: Uuid) {
     }
 }
 
-/// Removes the histories that are left of dropped queues, as by an older broker. It runs once after each start.
+/// Removes the histories whose queue has been dropped. It runs once after each start.
 pub(in crate::store) async fn remove_orphans(shared: Arc<Shared>) {
     let names = match table::list(&shared.gateways, &shared.options.namespace, shared.table_deadline()).await {
         Ok(names) => names,

@@ -1,6 +1,6 @@
 //! Fills a new schema with a copy of another store.
 //!
-//! The schema has the format [`UNFINISHED_COPY`] from its first commit to the last, so no broker of any release starts on it. One
+//! The schema has the format [`UNFINISHED_COPY`] from its first commit to the last, so no broker starts on it. One
 //! connection holds a lock and makes all writes. It is never replaced, so a failover cannot leave a hole in a finished copy.
 
 mod blocks;

@@ -21,7 +21,7 @@
 //!     82     8  arrival, ms since 1970 UTC
 //!     90     4  only if the body is compressed: its original length
 //!      …     …  topics, if they are noted: how many (1), then for each its length (2), its bytes, its messages (4)
-//!      …     …  to the end of the header: the receipts of tagged puts (`crate::dedup`). The first release skips them
+//!      …     …  to the end of the header: the receipts of tagged puts (`crate::dedup`)
 //!      …     …  body: the messages in stored form, a zstd frame of them, or the control record
 //! ```
 //! The place is part of the first CRC, so that the bytes of a block pass for one nowhere else: not in another epoch of the file, and

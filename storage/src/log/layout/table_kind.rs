@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TableKind {
     Delayed,
-    /// Can be lost at the cost of repeated deliveries, so older releases may ignore it.
+    /// Can be lost at the cost of repeated deliveries.
     Waiting,
 }
 

@@ -71,7 +71,7 @@ async fn blocks_restored_after_they_were_given_up_are_noted() {
     assert!(run(&rig).notes[0].description.contains("not part of the log"));
 }
 
-/// Earlier versions did not erase them.
+/// A stored segment may still end with them.
 #[tokio::test]
 async fn the_remains_of_a_put_that_did_not_fit_are_only_a_note() {
     let large = "x".repeat(30_000);

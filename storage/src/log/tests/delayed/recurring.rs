@@ -178,7 +178,7 @@ async fn the_last_run_follows_a_schedule_through_declarations_and_goes_with_it()
 }
 
 #[tokio::test]
-async fn the_rows_that_an_older_broker_leaves_behind_neither_count_nor_hide_others() {
+async fn outdated_rows_of_last_runs_neither_count_nor_hide_others() {
     let rig = Rig::simulated();
     let mut owner = Owner::start(&rig).await;
     let table = owner.queue.store.delay_table().unwrap();
@@ -192,7 +192,7 @@ async fn the_rows_that_an_older_broker_leaves_behind_neither_count_nor_hide_othe
     table.write(PARTITION, before.iter().cloned().map(|(key, value)| Change::put(key, value)).collect()).await.unwrap();
     assert_eq!(owner.last_runs().await, [Some((START_MS + MINUTE_MS, START_MS + MINUTE_MS + 1)); 2]);
 
-    // Such a broker renews the schedules without changing these rows.
+    // The schedules are renewed, but these rows stay as they were.
     rig.clock.advance(MINUTE_MS);
     owner.release_due().await.unwrap();
     let mut changes: Vec<_> = before.iter().cloned().map(|(key, value)| Change::put(key, value)).collect();
