@@ -85,8 +85,6 @@ pub struct Options {
     pub security: Option<Arc<Security>>,
     /// With `security`: also accept plaintext connections, with full access, while a cluster is being secured.
     pub allow_plaintext: bool,
-    /// With HBase: keep partition state and delayed messages in the queues' namespace. It is fixed at a cluster's first start.
-    pub hbase_own_tables: bool,
     /// The outboxes to relay.
     pub outboxes: Vec<OutboxOptions>,
 }
@@ -111,7 +109,6 @@ impl Default for Options {
             http_api: HttpApi::Auto,
             security: None,
             allow_plaintext: false,
-            hbase_own_tables: false,
             outboxes: Vec::new(),
         }
     }

@@ -50,7 +50,7 @@ const (
 	ReasonNotOwner Reason = iota + 1
 	ReasonNoSession
 	ReasonEarlierFailed
-	ReasonOwnerTooOld
+	_
 	ReasonNotStored
 )
 

@@ -20,10 +20,7 @@ use crate::options::{Coordination, HttpApi, Options, OutboxOptions, PostgresOpti
 #[derive(Debug)]
 pub enum Backend {
     Log(Durability),
-    HBase {
-        options: Box<HBaseOptions>,
-        own_tables: bool,
-    },
+    HBase(Box<HBaseOptions>),
     /// The database also holds the metadata.
     Postgres(Box<PostgresOptions>),
 }
@@ -65,7 +62,7 @@ impl Config {
         }
         let backend = match options.store {
             Store::Log => Backend::Log(options.durability),
-            Store::HBase(hbase) => Backend::HBase { options: hbase, own_tables: options.hbase_own_tables },
+            Store::HBase(hbase) => Backend::HBase(hbase),
             Store::Postgres(postgres) if zookeeper.is_none() => Backend::Postgres(postgres),
             Store::Postgres(_) => {
                 let reason = "it holds both messages and metadata, and cannot be combined with ZooKeeper or HBase".to_owned();

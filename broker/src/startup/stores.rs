@@ -48,14 +48,10 @@ impl Stores {
                 store_kind::check(&metadata, &StoreKind::Log).await?;
                 ((metadata, cluster_id), open_log(*durability, memory, folder)?)
             }
-            Backend::HBase { options, own_tables } => {
+            Backend::HBase(options) => {
                 let (metadata, cluster_id) = open_metadata(zookeeper.clone(), folder).await?;
-                let options = HBaseOptions {
-                    tail_bytes: memory.tail_cache,
-                    owns_everything: zookeeper.is_none(),
-                    own_tables: *own_tables,
-                    ..(**options).clone()
-                };
+                let options =
+                    HBaseOptions { tail_bytes: memory.tail_cache, owns_everything: zookeeper.is_none(), ..(**options).clone() };
                 let store = open_hbase(options, folder, &metadata).await?;
                 ((metadata, cluster_id), store)
             }

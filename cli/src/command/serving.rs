@@ -184,7 +184,11 @@ impl Serving {
             (Kept::Hbase, gateways) => {
                 let addresses = gateways.as_ref().map(|Gateways(addresses)| addresses.clone()).unwrap_or_default();
                 let namespace = self.hbase_namespace.clone();
-                Ok(Store::HBase(Box::new(HBaseOptions { namespace, ..HBaseOptions::new(addresses) })))
+                Ok(Store::HBase(Box::new(HBaseOptions {
+                    namespace,
+                    own_tables: self.hbase_own_tables,
+                    ..HBaseOptions::new(addresses)
+                })))
             }
         }
     }
@@ -228,7 +232,6 @@ impl Serving {
             push_allow: self.push_allow.clone(),
             webhook_proxy: self.proxy.proxy()?,
             hold_delivery: self.hold_delivery,
-            hbase_own_tables: self.hbase_own_tables,
             http_api: match self.http_api {
                 ServeApi::Auto => HttpApi::Auto,
                 ServeApi::On => HttpApi::On,

@@ -18,7 +18,8 @@ const BROKER_CODES = [
   "UNAUTHENTICATED",
   "FORBIDDEN",
 ] as const;
-const REASONS = ["NOT_OWNER", "NO_SESSION", "EARLIER_FAILED", "OWNER_TOO_OLD", "NOT_STORED"] as const;
+// In the order of their numbers, from 1. The number 4 is unused.
+const REASONS = ["NOT_OWNER", "NO_SESSION", "EARLIER_FAILED", undefined, "NOT_STORED"] as const;
 
 /**
  * A broker's error code, as described in `docs/errors.md`, or one of the SDK's own. Later versions may add codes.
@@ -49,7 +50,7 @@ export type ErrorCode =
   | (string & {});
 
 /** A case of a broker's error code. Later versions may add reasons. */
-export type ErrorReason = (typeof REASONS)[number] | (string & {});
+export type ErrorReason = NonNullable<(typeof REASONS)[number]> | (string & {});
 
 export interface ErrorDetails {
   reason?: ErrorReason | undefined;
