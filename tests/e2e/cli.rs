@@ -72,7 +72,7 @@ fn odd_bytes_harm_no_terminal() {
     let columns: Vec<&str> = text.trim_end_matches('\n').split('\t').collect();
     assert_eq!(columns[2..], ["a\\tb", "tab\\there\\x1b[31mred\\x00\\xff\\\\ ✓\\nsecond\\r\\n"]);
     let line = &broker.run(&["scan", "q", "--format", "json"]).json_lines()[0];
-    has_fields(line, &["partition", "id", "topic", "value_base64"]);
+    has_fields(line, &["partition", "id", "topic", "value_base64", "job_id"]);
     use base64::Engine;
     let decoded = base64::engine::general_purpose::STANDARD.decode(line["value_base64"].as_str().unwrap()).unwrap();
     assert_eq!(decoded, value);

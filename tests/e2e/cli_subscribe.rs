@@ -12,7 +12,7 @@ fn subscribe_prints_what_comes_and_leaves_in_order() {
     broker.put("q", 0, &["early"]);
     let follower = Follower::start(broker.words(&["subscribe", "q", "--name", "s", "--from", "earliest", "--format", "json"]));
     let early = follower.json();
-    has_fields(&early, &["partition", "id", "topic", "value"]);
+    has_fields(&early, &["partition", "id", "topic", "value", "job_id"]);
     assert_eq!(early["value"], "early");
     broker.put("q", 1, &["later"]);
     assert_eq!(follower.json()["value"], "later");

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use hqueue_tests::attempts::{attempts, rejection};
-use hqueue_tests::http::{Http, text};
+use hqueue_tests::http::{Http, text, without_job_ids};
 use hqueue_tests::letters::{letters, values};
 use hqueue_tests::webhook::{Receiver, secret, status};
 use hqueue_tests::{Broker, Done, PATIENCE, run, wait};
@@ -64,7 +64,11 @@ fn dead_letters_are_selected_by_time_key_and_error() {
         ("error", "price", &[]),
     ] {
         assert_eq!(incident.dlq("list", &[&format!("--{name}"), value], "").json_lines(), expected, "{name}");
-        assert_eq!(http.get(&format!("{LETTERS}?{name}={value}"))["dead_letters"], json!(expected), "{name}");
+        assert_eq!(
+            http.get(&format!("{LETTERS}?{name}={value}"))["dead_letters"],
+            json!(without_job_ids(expected.to_vec())),
+            "{name}"
+        );
     }
     incident.dlq("drop", &["--error", ""], "").refused(2, &["empty"]);
     assert_eq!(incident.dlq("drop", &["--key", "nobody"], "").json(), json!({"dropped": 0}));

@@ -19,10 +19,12 @@ impl IdFlag {
     }
 }
 
-/// Accepts `--job-ids` in the commands that always show job ids, so that it works with every command that lists jobs.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct ImpliedIdFlag {
-    #[arg(long = "job-ids", hide = true)]
+    /// Has no effect, because this command always shows job ids.
+    ///
+    /// It is accepted so that every command that lists jobs takes it.
+    #[arg(long = "job-ids", hide_short_help = true)]
     _job_ids: bool,
 }
 
