@@ -61,7 +61,7 @@ fn a_put_with_a_key_header_needs_only_the_partition_of_that_key() {
     };
     assert_eq!(put(&cluster.brokers[0], "q", online[0]).unwrap(), Some(online[0]));
 
-    // The broker cannot tell a restart from an upgrade, so it looks for keys of 0.1.0 for one more window.
+    // The broker cannot tell a restart from an upgrade, so for one more window it also looks in the partition of the idempotency key.
     cluster.brokers[0].stop();
     cluster.brokers[0].restart();
     wait("the window has passed", PATIENCE, || put(&cluster.brokers[0], "short", online[1]).is_ok());

@@ -105,7 +105,7 @@ fn damage_is_found_without_a_list_and_shown_in_the_status() {
     let copy = dir.path();
     let coordination = dir.path().join("coordination");
     small_backup(copy);
-    // This makes it a backup of an earlier release.
+    // This makes it a backup without a list of its files.
     fs::remove_file(copy.join("backup-list")).unwrap();
     fs::write(copy.join("format"), "1\n").unwrap();
     run(["verify", copy.to_str().unwrap()], b"").text();

@@ -133,7 +133,7 @@ fn a_put_that_was_stored_by_its_idempotency_key_is_found_despite_its_key_header(
     let earlier = Some(hqueue_protocol::key::partition_of_key(b"i", 32));
     assert_ne!(earlier, Some(30));
     broker.gateway().publish("q".into(), TPublishRequest { partition_i_d: earlier, ..put.clone() }).unwrap();
-    // As in an upgrade from 0.1.0, which stored it there.
+    // A receipt from before a start may be in the partition of its idempotency key.
     broker.stop();
     broker.restart();
     let repeat = broker.gateway().publish("q".into(), put).unwrap();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_protocol::generated::TProblem;
 
-use super::{Kind, Severity, released, sentence};
+use super::{Kind, Severity, derived, sentence};
 
 /// Keeps a status small when thousands of a queue's subscribers fail at once.
 pub const MAX_PER_QUEUE: usize = 100;
@@ -20,7 +20,7 @@ fn identity(problem: &TProblem) -> impl Ord {
     // The message of a task's problem is only an example.
     let partition = if topic.is_some() { None } else { problem.partition };
     // The other sentences describe a subscriber's state, with figures that differ between brokers.
-    let is_distinct = subscriber.is_none() && problem.backlog.is_none() || released::is_warning(problem);
+    let is_distinct = subscriber.is_none() && problem.backlog.is_none() || derived::is_warning(problem);
     let words = is_distinct.then_some((&problem.summary, &problem.detail));
     (kind, queue, subscriber, topic, endpoint, partition, broker, words)
 }

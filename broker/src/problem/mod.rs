@@ -10,11 +10,11 @@
 //! To add a kind, give it a row in `kind.rs` and in `docs/status.md`, return it where the condition is known, and provoke it in
 //! `tests/e2e/problems.rs`.
 
+pub mod derived;
 pub mod findings;
 mod kind;
 pub mod list;
 pub mod redaction;
-pub mod released;
 pub mod rules;
 pub mod sentence;
 pub mod status;

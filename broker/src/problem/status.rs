@@ -2,7 +2,7 @@
 
 use hqueue_protocol::generated::{TClusterStatus, TQueueStatus};
 
-use super::{Kind, list, released, rules};
+use super::{Kind, derived, list, rules};
 use crate::wire::to_i64;
 
 pub(super) fn text(name: Option<&[u8]>) -> String {
@@ -18,7 +18,7 @@ pub fn finish_queue(status: &mut TQueueStatus) {
     list::arrange(problems);
     let omitted: usize = list::cut(problems).into_values().sum();
     status.omitted_problems = status.omitted_problems.max(Some(to_i64(omitted)));
-    status.warnings = Some(released::shared_warnings(problems));
+    status.warnings = Some(derived::shared_warnings(problems));
 }
 
 pub fn finish_cluster(status: &mut TClusterStatus) {
@@ -47,5 +47,5 @@ pub fn shorten_cluster(status: &mut TClusterStatus) {
         let count = omitted.get(&text(queue.name.as_deref())).map(|count| to_i64(*count));
         queue.omitted_problems = queue.omitted_problems.max(count);
     }
-    released::set_cluster_warnings(status);
+    derived::set_cluster_warnings(status);
 }

@@ -9,7 +9,7 @@ use hqueue_protocol::text::escaped;
 
 use super::findings::{Excuse, Findings, TaskFindings};
 use super::sentence::{and_more, with_error};
-use super::{Kind, Severity, list, released, tasks};
+use super::{Kind, Severity, derived, list, tasks};
 
 /// More tasks with the same kind of problem would push the other problems off the screen.
 pub const LISTED_TASKS: usize = 20;
@@ -54,7 +54,7 @@ pub fn decide(status: &mut TSubscriptionStatus, queue: &str, findings: &Findings
         problem.subscriber = Some(name.to_string());
     }
     list::arrange(&mut problems);
-    status.warnings = Some(released::warnings(&problems));
+    status.warnings = Some(derived::warnings(&problems));
     status.problems = Some(problems);
 }
 

@@ -1477,7 +1477,7 @@ export interface components {
             deliver_at?: string | null;
             /** @description Empty for a delayed put that has not been released. */
             id: string;
-            /** @description This and the outcome are absent if the partition is on a broker before 0.1.5. */
+            /** @description The id that `job`, `cancel` and `retry` take. */
             job_id?: string | null;
             /** @description The `state` of its `JobStatus`. */
             outcome?: string | null;

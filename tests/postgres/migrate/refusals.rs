@@ -56,7 +56,7 @@ fn a_killed_copy_is_not_served_and_can_be_repeated() {
     first.wait().unwrap();
     server.sql("DELETE FROM public.gate");
     assert_is_not_served(&url);
-    assert_eq!(server.sql("SELECT max(version) FROM hqueue.hqueue_format"), "-1", "released brokers accept only 1");
+    assert_eq!(server.sql("SELECT max(version) FROM hqueue.hqueue_format"), "-1", "brokers accept only 1");
 
     migrate(&old.data(), &url).text();
     let new = serve(&url);

@@ -8,7 +8,7 @@ use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
 
 use crate::problem::redaction::redact;
-use crate::problem::{Kind, list, released, sentence};
+use crate::problem::{Kind, derived, list, sentence};
 
 /// Implemented on a method's arguments. A filtered method implements it only for its Thrift result, so a front end cannot convert
 /// the result before it is filtered.
@@ -48,7 +48,7 @@ impl Filter<TClusterStatus> for rpc::ClusterStatusArgs {
             }
         }
         hide_problems(principal, problems);
-        released::set_cluster_warnings(status);
+        derived::set_cluster_warnings(status);
         status.queue_warnings = None;
     }
 }
@@ -58,7 +58,7 @@ impl Filter<TQueueStatus> for rpc::QueueStatusArgs {
         hide_content(principal, &self.queue_name, status.subscriptions.as_deref_mut().unwrap_or_default());
         let problems = status.problems.get_or_insert_default();
         hide_problems(principal, problems);
-        status.warnings = Some(released::shared_warnings(problems));
+        status.warnings = Some(derived::shared_warnings(problems));
     }
 }
 
@@ -201,7 +201,7 @@ fn hide_content(principal: &Principal, queue: &[u8], subscriptions: &mut [TSubsc
             keys.chain(status.blocked_keys.iter_mut().flatten()).for_each(|key| *key = "(hidden)".into());
             let problems = status.problems.get_or_insert_default();
             hide_problems(principal, problems);
-            status.warnings = Some(released::warnings(&*problems));
+            status.warnings = Some(derived::warnings(&*problems));
             let causes = status.blocked_partitions.iter_mut().flatten().filter_map(|blocked| blocked.cause.as_mut());
             causes.chain(&mut status.last_error).for_each(redact);
             status.tasks.iter_mut().flatten().filter_map(|task| task.last_error.as_mut()).for_each(redact);

@@ -12,7 +12,7 @@ use hqueue_protocol::generated::{TProblem, TSubscriptionStatus};
 use super::probe::StoreProbe;
 use super::subscription_status::{Purpose, lag_among, with_lag};
 use crate::catalog::Queue;
-use crate::problem::{Kind, list, released};
+use crate::problem::{Kind, derived, list};
 use crate::subscription::{Digest, Subscription};
 
 /// A poll may show 100 rows and the problems of 100 other subscribers, so digests would save nothing up to here.
@@ -71,7 +71,7 @@ async fn examine_for(
         is_partial: !lag.is_whole,
         problems: problems.len(),
         worst_problem: problems.first().map(list::rank),
-        is_unhealthy: problems.iter().any(released::is_unhealthy),
+        is_unhealthy: problems.iter().any(derived::is_unhealthy),
         is_very_late: problems.iter().any(|problem| Kind::of(problem) == Kind::Behind),
         failed_calls,
     });

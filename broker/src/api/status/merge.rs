@@ -6,7 +6,7 @@ use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TQueueSummary, 
 
 use super::counts::sum;
 use super::{keys, tasks, workers, workload};
-use crate::problem::{list, released};
+use crate::problem::{derived, list};
 
 /// The worst first: what is shown when brokers see a subscription differently.
 const STATES: [&str; 9] = ["broken", "blocked", "failing", "retrying", "paused", "held", "waiting", "active", ""];
@@ -123,7 +123,7 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
             all.sort_by_key(|c| c.partition);
             Some(all)
         },
-        warnings: Some(released::warnings(&problems)),
+        warnings: Some(derived::warnings(&problems)),
         problems: Some(problems),
         blocked_keys: union(a.blocked_keys, b.blocked_keys),
         keys: Some(keys::merge(a.keys.into_iter().chain(b.keys).flatten())),

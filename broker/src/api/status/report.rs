@@ -24,7 +24,7 @@ use crate::catalog::{Queue, Unavailable};
 use crate::peer::calls::{Outline, Overview, PartialStatus, ReadOutlines, ReadTrends, Shown};
 use crate::peer::{Access, JsonArgs, Route, ask_all};
 use crate::problem::status::{finish_cluster, finish_queue, shorten_cluster};
-use crate::problem::{Kind, released};
+use crate::problem::{Kind, derived};
 use crate::refusal::Refusal;
 use crate::subscription::Trend;
 use crate::wire::{to_i32, to_i64};
@@ -268,7 +268,7 @@ impl Status {
             state: Some(state.name().to_owned()),
             partitions: Some(partitions),
             subscriptions: Some(subscriptions),
-            warnings: Some(released::shared_warnings(&found)),
+            warnings: Some(derived::shared_warnings(&found)),
             problems: Some(found),
             omitted_problems,
             delayed_messages: delayed.as_ref().map(|delayed| to_i64(delayed.messages)),

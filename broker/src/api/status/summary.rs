@@ -11,7 +11,7 @@ use super::digests::{self, Digested, examine};
 use super::probe::StoreProbe;
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{LetterSummary, Queue, QueueRegistry, Unavailable};
-use crate::problem::{list, released};
+use crate::problem::{derived, list};
 use crate::subscription::Subscription;
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
@@ -111,7 +111,7 @@ fn shown(all: &[Digested]) -> Vec<Arc<Subscription>> {
 
 /// Adds a subscriber to the list if it is among the worst.
 pub fn note_unhealthy(unhealthy: &mut Vec<TSubscriptionStatus>, status: TSubscriptionStatus) {
-    if status.problems.iter().flatten().any(released::is_unhealthy) {
+    if status.problems.iter().flatten().any(derived::is_unhealthy) {
         unhealthy.push(without_lists(status));
         unhealthy.sort_by_key(|status| status.problems.iter().flatten().next().map(list::rank));
         unhealthy.truncate(MAX_UNHEALTHY);

@@ -6,7 +6,7 @@ use prometheus_client::registry::Registry;
 use super::MAX_SERIES;
 use super::series::{Level, SubscriptionLabels, label};
 use crate::api::Context;
-use crate::problem::{list, released};
+use crate::problem::{derived, list};
 
 #[derive(Clone, Default)]
 pub(super) struct ProblemMetrics {
@@ -29,7 +29,7 @@ impl ProblemMetrics {
     pub(super) fn record(&self, mut problems: Vec<TProblem>) {
         problems.sort_by_key(list::rank);
         for problem in problems.into_iter().take(MAX_SERIES) {
-            let cause = released::cause(&problem);
+            let cause = derived::cause(&problem);
             // A znode or a row of an outbox can have any text for a queue's name.
             let queue = ("queue", label(problem.queue.unwrap_or_default().as_bytes()));
             let subscriber = ("subscriber", problem.subscriber.unwrap_or_default());

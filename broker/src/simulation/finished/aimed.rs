@@ -67,7 +67,7 @@ async fn cut_around_a_rate_limit(sdk: Sdk) -> Result<(), Violation> {
 }
 
 fn any_sdk() -> Sdk {
-    fastrand::choice([Sdk::Current, Sdk::NamesNoEpochs, Sdk::Released]).unwrap()
+    fastrand::choice([Sdk::Current, Sdk::NamesNoEpochs, Sdk::IgnoresEpochs]).unwrap()
 }
 
 #[test]

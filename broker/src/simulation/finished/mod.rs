@@ -74,7 +74,7 @@ fn no_mix_of_faults_skips_a_job_or_leaves_a_key_stale() {
         let all = [Crash, Failover, TwoCrashes, LostSession, LostData, KilledWorker, LateWorker, LostCommits, Seek];
         let mut faults = [&all[..], &all, &[LateWorker, LostCommits, Seek]].map(|faults| *fastrand::choice(faults).unwrap());
         fastrand::shuffle(&mut faults);
-        let workers = [fastrand::choice([Sdk::Current, Sdk::Released]).unwrap(), Sdk::Current, Sdk::Current];
+        let workers = [fastrand::choice([Sdk::Current, Sdk::IgnoresEpochs]).unwrap(), Sdk::Current, Sdk::Current];
         repeats_after(&workers, &faults).await;
     });
 }

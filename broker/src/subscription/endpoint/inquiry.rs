@@ -34,7 +34,7 @@ pub trait Owners: Debug + Send + Sync {
     /// How many of the subscriber's partitions have no complete counts on this broker.
     fn partitions_elsewhere(&self, queue: &str, subscriber: &str) -> u32;
 
-    /// Returns `None` if the broker is down or too old to answer.
+    /// Returns `None` if the broker does not answer.
     fn ask<'a>(&'a self, broker: &'a str, queue: &'a str, subscriber: &'a str) -> BoxFuture<'a, Option<Evidence>>;
 }
 

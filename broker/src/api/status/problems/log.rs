@@ -11,7 +11,7 @@ use super::{broker, known, queue, trends};
 use crate::api::context::Context;
 use crate::api::status::digests::{diagnose, is_large};
 use crate::api::status::probe::StoreProbe;
-use crate::problem::{Kind, Severity, list, released, sentence};
+use crate::problem::{Kind, Severity, derived, list, sentence};
 
 /// A problem is logged once two surveys in a row have found it. That leaves out a handover, a single retry and a consumer's restart.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -39,7 +39,7 @@ impl Subject {
     fn of(problem: &TProblem) -> Self {
         Self {
             kind: problem.kind.clone().unwrap_or_default(),
-            cause: released::cause(problem),
+            cause: derived::cause(problem),
             queue: problem.queue.clone().unwrap_or_default(),
             subscriber: problem.subscriber.clone().unwrap_or_default(),
             topic: problem.topic.as_deref().map(|topic| escaped(topic).into_owned()),

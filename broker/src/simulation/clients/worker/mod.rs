@@ -39,9 +39,9 @@ pub type JobHandler = Box<dyn Fn(Label, &TPush) -> (Duration, Option<TPushFailur
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sdk {
     Current,
-    /// Release 0.1.4, which ignores epochs. It reports neither progress within a push nor finished jobs.
-    Released,
-    /// Release 0.1.5, which names its jobs without their epochs.
+    /// It leaves out the optional parts of the protocol: epochs, progress within a push, and finished jobs.
+    IgnoresEpochs,
+    /// It names its jobs without their epochs.
     NamesNoEpochs,
     /// A planted fault: it reports its results under the epoch of their partition's latest push.
     ForgesEpochs,
@@ -235,7 +235,7 @@ impl Worker {
         }
         self.state.lock().busy_threads += 1;
         let began = Instant::now();
-        let epoch = push.epoch.filter(|_| self.sdk != Sdk::Released);
+        let epoch = push.epoch.filter(|_| self.sdk != Sdk::IgnoresEpochs);
         let mut reported = 0;
         let mut consumed = 0;
         let mut failure = None;

@@ -1,4 +1,4 @@
-//! Derives from problems what was released before them: `warnings`, `unhealthy` and the causes of `hqueue_held_back`.
+//! Derives the simpler views of problems: `warnings`, `unhealthy` and the causes of `hqueue_held_back`.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,9 @@ use super::sentence::headline;
 use super::{Kind, Severity};
 
 /// The key in `queueWarnings` of those that concern every queue.
-pub(super) const EVERY_QUEUE: &str = "";
+const EVERY_QUEUE: &str = "";
 
-/// Whether it belongs in `warnings`, because no other released field shows it.
+/// Whether it belongs in `warnings`, because no other field of a status shows it.
 pub(super) fn is_warning(problem: &TProblem) -> bool {
     let has_field = matches!(
         Kind::of(problem),
@@ -30,7 +30,7 @@ pub(super) fn is_warning(problem: &TProblem) -> bool {
     !has_field && !is_partition_state && is_fault(problem)
 }
 
-/// The released fields also describe the faults of a subscriber that are only notices, such as those of a customer's endpoint.
+/// These views also describe the faults of a subscriber that are only notices, such as those of a customer's endpoint.
 fn is_fault(problem: &TProblem) -> bool {
     let kind = Kind::of(problem);
     let severity = if problem.subscriber.is_some() && !matches!(kind, Kind::Other | Kind::TaskFailing) {
@@ -41,7 +41,7 @@ fn is_fault(problem: &TProblem) -> bool {
     severity != Severity::Notice
 }
 
-/// They leave out the errors, because an older broker would not hide a webhook's response in a warning.
+/// They leave out the errors, so that a warning never has private data to hide.
 pub fn warnings<'a>(problems: impl IntoIterator<Item = &'a TProblem>) -> Vec<String> {
     problems.into_iter().filter(|problem| is_warning(problem)).map(headline).collect()
 }
