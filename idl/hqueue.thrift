@@ -915,7 +915,7 @@ struct TMessageStanding {
   12: optional TMessageID letterID,
   /** Up to 20 of the most recent calls that included it, oldest first. Limited to those that listAttempts still has. */
   13: list<TCallDetails> calls,
-  /** `text` as it is written for a caller that may not consume: without the key and without a webhook's response. */
+  /** `text` as it is written for a caller that may not consume: without the key, an error's causes and a webhook's response. */
   14: optional string redactedText,
   /** The state and the reason of TJobStatus. */
   15: optional string outcome,
@@ -972,7 +972,7 @@ struct TAttempt {
   /** The attempt number of the first message. It repeats after a call that did not count against the message. */
   6: i32 attempt,
   7: string endpoint,
-  /** delivered, failed, rejected, busy or cut_off (its worker was stopped). New values may be added. */
+  /** delivered, failed, rejected, busy or cut_off (it got no answer, and is repeated). New values may be added. */
   8: string outcome,
   /** The HTTP status, if a webhook responded. */
   9: optional i32 status,

@@ -6061,7 +6061,7 @@ pub struct TMessageStanding {
   pub letter_i_d: Option<TMessageID>,
   /// Up to 20 of the most recent calls that included it, oldest first. Limited to those that listAttempts still has.
   pub calls: Option<Vec<TCallDetails>>,
-  /// `text` as it is written for a caller that may not consume: without the key and without a webhook's response.
+  /// `text` as it is written for a caller that may not consume: without the key, an error's causes and a webhook's response.
   pub redacted_text: Option<String>,
   /// The state and the reason of TJobStatus.
   pub outcome: Option<String>,
@@ -6719,7 +6719,7 @@ pub struct TAttempt {
   /// The attempt number of the first message. It repeats after a call that did not count against the message.
   pub attempt: Option<i32>,
   pub endpoint: Option<String>,
-  /// delivered, failed, rejected, busy or cut_off (its worker was stopped). New values may be added.
+  /// delivered, failed, rejected, busy or cut_off (it got no answer, and is repeated). New values may be added.
   pub outcome: Option<String>,
   /// The HTTP status, if a webhook responded.
   pub status: Option<i32>,

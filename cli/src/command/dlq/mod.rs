@@ -100,19 +100,16 @@ impl Dlq {
     async fn list(self) -> Result<(), Failure> {
         let mut out = BufWriter::new(io::stdout());
         let shows_traces = self.trace || self.connection.is_json();
-        self.read(&self.connection.open().await?, |letter, trace| {
-            write_dead_letter(&mut out, self.id_flag.style(self.connection.format), letter, trace.filter(|_| shows_traces))
+        self.read(&self.connection.open().await?, |letter| {
+            let trace = letter.trace.as_deref().filter(|_| shows_traces);
+            write_dead_letter(&mut out, self.id_flag.style(self.connection.format), letter, trace)
         })
         .await?;
         Ok(out.flush()?)
     }
 
-    /// Visits the dead letters that match the filter, oldest first, each with its stack trace.
-    async fn read(
-        &self,
-        hqueue: &HQueue,
-        mut visit: impl FnMut(&DeadLetter, Option<&str>) -> io::Result<()>,
-    ) -> Result<(), Failure> {
+    /// Visits the dead letters that match the filter, oldest first.
+    async fn read(&self, hqueue: &HQueue, mut visit: impl FnMut(&DeadLetter) -> io::Result<()>) -> Result<(), Failure> {
         let matches = self.filter.matcher()?;
         let (mut letters, mut has_any) = (hqueue.queue(&self.queue)?.dead_letters(&self.subscriber).await?, false);
         loop {
@@ -121,7 +118,7 @@ impl Dlq {
                 break;
             }
             for letter in batch.iter().filter(|letter| matches(letter)) {
-                visit(letter, letter.trace.as_deref())?;
+                visit(letter)?;
             }
             has_any = true;
         }
@@ -199,7 +196,7 @@ impl Dlq {
         if self.filter.is_given() {
             let (hqueue, mut found) = (self.connection.open().await?, Vec::new());
             let mut set_aside = 0;
-            self.read(&hqueue, |letter, _| {
+            self.read(&hqueue, |letter| {
                 found.push(letter.into());
                 set_aside += i64::from(self.action == Action::Redrive && is_set_aside(&letter.last_error));
                 Ok(())
@@ -235,7 +232,7 @@ impl Dlq {
         let mut count = 0;
         let search = async {
             let hqueue = self.connection.open().await?;
-            self.read(&hqueue, |letter, _| {
+            self.read(&hqueue, |letter| {
                 count += i64::from(is_set_aside(&letter.last_error) && is_selected(letter));
                 Ok(())
             })
@@ -249,7 +246,7 @@ impl Dlq {
     async fn find_delayed(&self, hqueue: &HQueue, mut jobs: BTreeSet<String>) -> Result<Vec<Named>, Failure> {
         let Self { queue, subscriber, .. } = self;
         let mut found = Vec::new();
-        self.read(hqueue, |DeadLetter { message, .. }, _| {
+        self.read(hqueue, |DeadLetter { message, .. }| {
             if jobs.remove(&message.job_id()) {
                 found.push((message.id, Some(message.partition)));
             }
