@@ -180,33 +180,39 @@ fn a_cluster_of_the_eighth_release_opens_with_its_znodes() {
     eighth_release::assert_opens("79ac601a/cluster.tar.gz", restore_versioned_znodes);
 }
 
+const WITH_JOURNAL: [&str; 2] = ["v2/power-failure.tar.gz", "v9/journal.tar.gz"];
+
 #[test]
 fn segments_are_completed_from_the_journal() {
-    let dir = unpack("v2/power-failure.tar.gz");
-    let counts: BTreeMap<String, u32> = serde_json::from_slice(&fs::read(dir.path().join("expected.json")).unwrap()).unwrap();
-    let broker = Broker::with(Setup { data: Some(dir.path().join("data")), ..Setup::default() });
-    for (queue, count) in counts {
-        let values: Vec<_> = output(&broker, &["scan", &queue]).iter().map(|message| message["value"].clone()).collect();
-        assert_eq!(values, (0..count).map(|number| json!(number.to_string())).collect::<Vec<_>>(), "{queue}");
+    for archive in WITH_JOURNAL {
+        let dir = unpack(archive);
+        let counts: BTreeMap<String, u32> = serde_json::from_slice(&fs::read(dir.path().join("expected.json")).unwrap()).unwrap();
+        let broker = Broker::with(Setup { data: Some(dir.path().join("data")), ..Setup::default() });
+        for (queue, count) in counts {
+            let values: Vec<_> = output(&broker, &["scan", &queue]).iter().map(|message| message["value"].clone()).collect();
+            assert_eq!(values, (0..count).map(|number| json!(number.to_string())).collect::<Vec<_>>(), "{queue}");
+        }
+        assert_eq!(fs::read_to_string(broker.data().join("format")).unwrap(), "9\n");
     }
-    assert_eq!(fs::read_to_string(broker.data().join("format")).unwrap(), "9\n");
 }
 
 #[test]
 fn a_copy_without_its_journal_is_noticed_before_and_after_a_start() {
-    let dir = unpack("v2/power-failure.tar.gz");
-    let data = dir.path().join("data");
-    fs::remove_dir_all(data.join("queues/.journal")).unwrap();
-    let assert_noticed = || {
-        let report = run(["verify", data.to_str().unwrap()], b"");
-        assert!(report.code == Some(1) && report.to_string().contains(".journal is missing"), "{report}");
-    };
-    assert_noticed();
-    let mut broker = Broker::prepared(Setup { data: Some(data.clone()), ..Setup::default() });
-    broker.launch();
-    wait("the broker reports the journal", PATIENCE, || broker.log().contains(".journal is missing"));
-    broker.kill();
-    assert_noticed();
+    for archive in WITH_JOURNAL {
+        let dir = unpack(archive);
+        let data = dir.path().join("data");
+        fs::remove_dir_all(data.join("queues/.journal")).unwrap();
+        let assert_noticed = || {
+            let report = run(["verify", data.to_str().unwrap()], b"");
+            assert!(report.code == Some(1) && report.to_string().contains(".journal is missing"), "{report}");
+        };
+        assert_noticed();
+        let mut broker = Broker::prepared(Setup { data: Some(data.clone()), ..Setup::default() });
+        broker.launch();
+        wait("the broker reports the journal", PATIENCE, || broker.log().contains(".journal is missing"));
+        broker.kill();
+        assert_noticed();
+    }
 }
 
 #[test]

@@ -258,7 +258,7 @@ mod tests {
             assert_eq!(runs(failed), [(1, i16::from(index), 1)]);
             assert_eq!(failed.failure, Some(TPushFailure::REJECTED.0));
             assert_eq!(failed.attempt, Some(attempt));
-            assert_eq!(failed.reason, Some("€".repeat(85)));
+            assert_eq!(failed.reason, Some(format!("{0}…{0}", "€".repeat(42))));
         }
     }
 
