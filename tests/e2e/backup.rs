@@ -138,7 +138,7 @@ fn damage_is_found_without_a_list_and_shown_in_the_status() {
 }
 
 #[test]
-fn a_list_that_an_earlier_release_has_outdated_is_ignored() {
+fn a_list_that_a_start_has_outdated_is_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let copy = dir.path();
     let list = dir.path().join("backup-list");

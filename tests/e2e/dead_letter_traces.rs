@@ -44,7 +44,9 @@ fn the_trace_outlasts_the_list_of_attempts() {
     broker.restart();
     let letter = letters(&broker, "q", "s").remove(0);
     assert_eq!(letter["trace"], TRACE);
-    assert_eq!(Http::new(&broker).get("queues/q/subscribers/s/dead-letters")["dead_letters"][0], letter);
+    let mut page = Http::new(&broker).get("queues/q/subscribers/s/dead-letters");
+    page["dead_letters"][0]["job_id"] = page["job_ids"][0].clone();
+    assert_eq!(page["dead_letters"][0], letter);
     let line = run(&broker, "dlq list q s").text().to_owned();
     assert_eq!(run(&broker, "dlq list q s --trace").text(), format!("{line}  Traceback:\n      in send\n  OSError: no route\n"));
     broker.run_with(&["import", "q", "-"], letter.to_string().as_bytes()).text();

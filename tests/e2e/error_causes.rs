@@ -3,10 +3,11 @@
 use hqueue_protocol::generated::{TConsumerFrame, TPushFailure, TPushResult};
 use hqueue_protocol::text::shortened;
 use hqueue_tests::http::{Http, text};
-use hqueue_tests::job_changes::{change, enqueue, reach, wait_for_letters};
+use hqueue_tests::job_changes::{change, wait_for_letters};
 use hqueue_tests::security::Security;
 use hqueue_tests::stream::Stream;
-use hqueue_tests::{Broker, PATIENCE, Setup, wait};
+use hqueue_tests::{Broker, PATIENCE, Setup, wait, wait_for};
+use serde_json::Value;
 
 const OWN: &str = "cannot save";
 const PRIVATE: &str = "ann@example.com";
@@ -50,6 +51,20 @@ impl Scene {
 
     fn worker(&self) -> Stream {
         Stream::worker(&self.broker, "tasks", 1, &["save"])
+    }
+
+    /// Returns the job's id.
+    fn enqueue(&self) -> String {
+        let receipt = self.broker.run(&["put", "q", "--topic", "save", "--key", "a", "{}", "--format", "json"]).json();
+        text(&receipt["job_id"]).to_owned()
+    }
+
+    /// Waits for a state, and returns the status.
+    #[track_caller]
+    fn reach(&self, job: &str, state: &str) -> Value {
+        wait_for(&format!("job {job} is {state}"), PATIENCE, || {
+            Some(self.broker.run(&["job", "q", job, "--format", "json"]).json()).filter(|status| status["state"] == state)
+        })
     }
 
     fn http(&self, principal: &str) -> Http {
@@ -110,10 +125,10 @@ fn fail_next_job(worker: &mut Stream, failure: TPushFailure, reason: &str) {
 fn a_job_that_waits_for_its_retry_shows_its_causes_only_to_consumers() {
     for reason in reasons() {
         let scene = Scene::start(&[]);
-        let job = enqueue(&scene.broker, "save", "a");
+        let job = scene.enqueue();
         let mut worker = scene.worker();
         fail_next_job(&mut worker, TPushFailure::FAILED, &reason);
-        reach(&scene.broker, &job, "retrying");
+        scene.reach(&job, "retrying");
         scene.assert_job_is_hidden(&job);
         scene.assert_hidden_from_a_monitor(&[
             "status",
@@ -137,7 +152,7 @@ fn a_job_that_waits_for_its_retry_shows_its_causes_only_to_consumers() {
 fn a_dead_job_shows_its_causes_only_to_consumers() {
     for reason in reasons() {
         let scene = Scene::start(&[]);
-        let job = enqueue(&scene.broker, "save", "a");
+        let job = scene.enqueue();
         let mut worker = scene.worker();
         for deaths in [1, 2] {
             if deaths == 2 {
@@ -145,7 +160,7 @@ fn a_dead_job_shows_its_causes_only_to_consumers() {
             }
             fail_next_job(&mut worker, TPushFailure::REJECTED, &reason);
             scene.assert_logged_without_causes("dead_lettered", deaths);
-            reach(&scene.broker, &job, "dead");
+            scene.reach(&job, "dead");
             wait_for_letters(&scene.broker, 1);
             scene.assert_job_is_hidden(&job);
             scene.assert_hidden_from_a_monitor(&["/queues/q/subscribers/tasks/job-list?state=dead"]);
@@ -156,7 +171,7 @@ fn a_dead_job_shows_its_causes_only_to_consumers() {
 #[test]
 fn a_monitor_cannot_search_for_a_cause() {
     let scene = Scene::start(&[]);
-    enqueue(&scene.broker, "save", "a");
+    scene.enqueue();
     let mut worker = scene.worker();
     fail_next_job(&mut worker, TPushFailure::REJECTED, &reasons()[0]);
     wait_for_letters(&scene.broker, 1);
@@ -174,7 +189,7 @@ fn a_monitor_cannot_search_for_a_cause() {
 fn a_blocked_partition_shows_its_causes_only_to_consumers() {
     let scene = Scene::start(&["--on-poison", "block", "--max-attempts", "1"]);
     scene.broker.run(&["set_subscriber", "q", "tasks", "--ordering", "partition"]).text();
-    let job = enqueue(&scene.broker, "save", "a");
+    let job = scene.enqueue();
     let mut worker = scene.worker();
     fail_next_job(&mut worker, TPushFailure::FAILED, &reasons()[0]);
     wait("it blocks", PATIENCE, || scene.broker.subscription("q", "tasks").state() == "blocked");
@@ -186,30 +201,30 @@ fn a_blocked_partition_shows_its_causes_only_to_consumers() {
 #[test]
 fn the_history_keeps_the_causes_and_a_letter_that_was_given_up_names_them() {
     let mut scene = Scene::start(&[]);
-    let job = enqueue(&scene.broker, "save", "a");
+    let job = scene.enqueue();
     let mut worker = scene.worker();
     fail_next_job(&mut worker, TPushFailure::FAILED, &reasons()[0]);
-    reach(&scene.broker, &job, "retrying");
+    scene.reach(&job, "retrying");
     scene.broker.run(&["set_subscriber", "q", "tasks", "--give-up-after", "1s"]).text();
     wait_for_letters(&scene.broker, 1);
     let letter = scene.broker.run(&["dlq", "list", "q", "tasks", "--format", "json"]).json();
     let error = format!("it was not finished in time (--give-up-after); last error: {}", reasons()[0]);
     assert_eq!(text(&letter["last_error"]), error);
-    assert_eq!(text(&reach(&scene.broker, &job, "dead")["error"]), error);
+    assert_eq!(text(&scene.reach(&job, "dead")["error"]), error);
     scene.assert_logged_without_causes("dead_lettered", 1);
 
     drop(worker);
     scene.broker.stop();
     std::fs::remove_file(scene.broker.data().join("attempts.jsonl")).unwrap();
     scene.security.start(&mut scene.broker);
-    reach(&scene.broker, &job, "dead");
+    scene.reach(&job, "dead");
     scene.assert_job_is_hidden(&job);
 }
 
 #[test]
 fn an_event_of_notify_has_no_causes() {
     let scene = Scene::start(&["--notify", "outages", "--notify-after", "1s"]);
-    enqueue(&scene.broker, "save", "a");
+    scene.enqueue();
     let mut worker = scene.worker();
     fail_next_job(&mut worker, TPushFailure::FAILED, &reasons()[0]);
     let events = || scene.answer("admin", "scan outages");

@@ -94,7 +94,7 @@ fn a_client_that_knows_no_filters_cannot_bypass_one() {
     assert_eq!(broker.subscription("q", "s").0.topics, Some(Vec::new()), "refund is not the only topic");
 
     let filtered = TFetch { filter: Filter::default().topic_prefix("a").to_wire(), ..fetch };
-    assert!(format!("{:?}", broker.gateway().fetch("q".into(), 0, filtered)).contains("requires the method fetchFiltered"));
+    assert!(refusal(broker.gateway().fetch("q".into(), 0, filtered)).message.contains("differ"));
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn every_module_of_the_broker_is_classified() {
 
 #[test]
 fn every_cause_is_a_documented_part() {
-    let source = read("broker/src/problem/released.rs");
+    let source = read("broker/src/problem/derived.rs");
     let causes: BTreeSet<&str> = source.split("=> \"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     let documented =
         parts().into_iter().filter_map(|part| part.metric.strip_prefix("hqueue_held_back{cause=\"")?.strip_suffix("\"}"));

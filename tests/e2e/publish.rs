@@ -1,7 +1,5 @@
 //! `publish`: keys, idempotent puts, and producers that ride out a restart.
 
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient, TMessage, TPublishRequest};
@@ -91,37 +89,6 @@ fn invalid_options_store_nothing() {
     broker.run(&["put", "q", "--topic", "t", "--idempotency-key", "", "v"]).refused(2, &["1 to 255"]);
     broker.run(&["put", "q", "--topic", "t", "--deliver-at", "30m", "v"]).refused(2, &["--deliver-at"]);
     assert!(broker.scan("q", 0).is_empty());
-}
-
-/// Relays one connection and renames `publish`, so that the broker answers like a release without it.
-fn without_publish(broker: &Broker) -> String {
-    let (listener, mut upstream) = (TcpListener::bind("127.0.0.1:0").unwrap(), TcpStream::connect(broker.address()).unwrap());
-    let address = listener.local_addr().unwrap().to_string();
-    std::thread::spawn(move || {
-        let (mut client, mut length) = (listener.accept().unwrap().0, [0; 4]);
-        let (mut replies, mut back) = (upstream.try_clone().unwrap(), client.try_clone().unwrap());
-        std::thread::spawn(move || std::io::copy(&mut replies, &mut back));
-        while client.read_exact(&mut length).is_ok() {
-            let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-            client.read_exact(&mut frame).unwrap();
-            if frame[7..].starts_with(b"\x07publish") {
-                frame.splice(7..15, *b"\x08publish_");
-            }
-            upstream.write_all(&[&u32::try_from(frame.len()).unwrap().to_be_bytes()[..], &frame].concat()).unwrap();
-        }
-    });
-    address
-}
-
-#[test]
-fn an_older_broker_gets_plain_puts_and_no_idempotent_ones() {
-    let broker = Broker::start();
-    broker.create("q", 2);
-    let keyed = ["put", "q", "--connect", &without_publish(&broker), "--topic", "t", "--idempotency-key", "k", "v"];
-    hqueue_tests::run(keyed, b"").refused(1, &["upgrade"]);
-    let put = StreamingPut::start(&without_publish(&broker), "t", &[]);
-    put.wait_for_progress();
-    StreamingPut::verify_all(vec![put], &broker, 2);
 }
 
 #[test]

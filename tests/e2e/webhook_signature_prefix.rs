@@ -33,7 +33,7 @@ fn no_other_header_replaces_the_repeated_ones() {
 }
 
 #[test]
-fn a_definition_names_the_prefix_only_while_it_is_set() {
+fn a_definition_shows_and_removes_the_prefix() {
     let broker = Broker::start();
     let receiver = Receiver::start(|_, _| status("200 OK"));
     let http = Http::new(&broker);
@@ -45,7 +45,7 @@ fn a_definition_names_the_prefix_only_while_it_is_set() {
     assert!(broker.run(&["definitions", "--brief"]).text().contains("signature-prefix = \"svix-\""));
 
     http.post("queues/q/definition", json!({"subscribers": {"s": {"signature-prefix": ""}}}));
-    assert!(!broker.run(&["definitions"]).text().contains("signature-prefix"));
+    assert!(broker.run(&["definitions"]).text().contains("signature-prefix = \"\""));
     broker.put("q", 0, &["v"]);
     assert_eq!(under("svix-", &receiver.wait_for(1)[0]), [None; 3]);
 }

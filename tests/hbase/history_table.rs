@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::support::{block_on, open, options, queue, spec};
 
 #[test]
-fn the_table_follows_its_queue_also_after_an_older_broker_dropped_that() {
+fn the_table_follows_its_queue_also_after_a_drop_that_left_it_behind() {
     block_on(async {
         let options = options();
         let (store, orders) = queue(options.clone(), 1).await;

@@ -73,7 +73,7 @@ async fn nothing_is_built_on_a_write_that_a_failover_has_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_rows_of_a_dropped_queue_are_deleted_also_after_an_older_broker_dropped_it() {
+async fn the_rows_of_a_dropped_queue_are_deleted_also_after_a_drop_that_left_them_behind() {
     let server = Postgres::start_with(&["fsync = off"]);
     let queues = Queues::open(&server.url(), 3).await;
     for (queue, rows) in [(0, 7), (1, 2500), (2, 2500)] {

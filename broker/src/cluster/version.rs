@@ -1,7 +1,7 @@
 //! Compares the versions of members during a rolling upgrade.
 //!
 //! A broker works beside those of the last release, and does not join older ones. Whatever the last release would mishandle is refused
-//! until every member has this version, with [`Placement::require_upgraded`](crate::placement::Placement::require_upgraded).
+//! until every member has this version, with `Placement::require_upgraded`.
 
 /// The version of this broker.
 pub const CURRENT: &str = env!("CARGO_PKG_VERSION");

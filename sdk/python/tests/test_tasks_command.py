@@ -277,19 +277,6 @@ def test_a_crash_near_the_limit_leads_to_a_new_process(prepared, said, queue, vi
     assert said("alone", 3)[2] not in (old, spare)
 
 
-def test_a_process_retires_by_itself_under_a_supervisor_of_0_1_4(start, queue):
-    ours, theirs = socket.socketpair()
-    ours.settimeout(TIMEOUT)
-    with theirs:
-        variable = f"HQUEUE_WORKER_CHANNEL={theirs.fileno()}"
-        child = start("shop:tasks", "--max-jobs", "1", through=("env", variable), pass_fds=[theirs.fileno()])
-    with ours, ours.makefile() as lines:
-        assert lines.readline().startswith("ready Running the tasks of queue q")
-        queue.put("alone", "")
-        assert lines.read() == "retiring\n"
-    errors_of(child, 0)
-
-
 def test_a_process_with_a_hung_job_is_replaced_and_finishes_its_other_jobs(start, said, queue, tmp_path):
     start("shop:tasks", "--drain-timeout", "0")
     queue.put("slow", "", key="a")

@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_follows_what_earlier_releases_read() {
+    fn a_role_follows_the_fixed_part_of_a_row() {
         let timeline = Timeline { instant: Instant::now(), time: 0 };
         let cases: [(&[u8], &[u8], _, _); 9] = [
             (b"\x02\x01k", b"\x00\x00\x01t\x01", Kind::Parallel, Some(&b"k"[..])),

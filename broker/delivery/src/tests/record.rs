@@ -138,7 +138,7 @@ fn a_record_that_has_lost_a_row_is_found_damaged() {
 }
 
 #[test]
-fn the_progress_of_an_earlier_release_is_skipped_and_kept_until_it_is_passed() {
+fn stored_finished_ranges_are_skipped_and_kept_until_they_are_passed() {
     for ordering in ORDERINGS {
         let mut fixture = Fixture::new(ordering, 10, 10);
         let finished = r#""finished":{"after":"0:0","topics":"0","count":6,"ranges":"2:0-4:0 7:0-9:0","dead":"5:0"}"#;

@@ -292,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_are_listed_in_order_but_not_for_an_older_broker_or_the_file() {
+    fn copies_are_listed_in_order_but_not_saved_in_the_file() {
         let failures = Failures::new(100_000);
         let key: SubscriberKey = (Uuid::nil(), "s".into());
         let at = |ended_ms| Attempt { ended_ms, ..Attempt::default() };
@@ -306,8 +306,6 @@ mod tests {
             });
         }
         assert_eq!(failures.find(&key, None, &AttemptFilter::default(), 9), [3, 2, 1].map(at));
-        let older: AttemptFilter = serde_json::from_str(r#"{"outcomes":[]}"#).unwrap();
-        assert_eq!(failures.find(&key, None, &older, 9), [at(2)]);
         assert_eq!(failures.take_unsaved(true).0.len(), 1);
     }
 
