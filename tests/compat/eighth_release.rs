@@ -56,7 +56,8 @@ pub(crate) fn assert_opens(archive: &str, restore: impl FnOnce(&Path) -> Setup) 
     for job in READY {
         wait_for_state(&early, &expected, "jobs", job, "succeeded");
     }
-    wait_for_lag(&early, "jobs", 0);
+    // Only the job that is backing off is left.
+    wait_for_lag(&early, "jobs", 1);
     assert_eq!(sorted_runs(&receiver), READY);
     assert_only_the_uncancelled_job_runs_again(&early);
     early.broker.stop();

@@ -153,6 +153,8 @@ fn no_journal_is_created_until_the_format_version_is_raised() {
         crowd.end(PowerCut::KeepAll);
         let format = Path::new("/data/format");
         crowd.disk.remove_file(format).unwrap();
+        // The start would delete this, and so make room for the format file.
+        crowd.disk.remove_file(Path::new("/data/checkpoint")).unwrap();
         crowd.disk.set_free_bytes(Some(0));
         crowd.restart().await;
         crowd.disk.set_free_bytes(None);

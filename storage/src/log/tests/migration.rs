@@ -27,6 +27,15 @@ fn set_version(rig: &Rig, version: u32, name: &[u8]) {
     write_file_atomically(&*rig.disk, &data.join("broker-name"), name).unwrap();
 }
 
+/// A start that cannot replace the index's checkpoint deletes it, which would make room for the format file.
+fn fill_disk(rig: &Rig) {
+    let checkpoint = rig.options.data.join("checkpoint");
+    if rig.disk.exists(&checkpoint).unwrap() {
+        rig.disk.remove_file(&checkpoint).unwrap();
+    }
+    rig.simulated.set_free_bytes(Some(0));
+}
+
 fn version(rig: &Rig) -> u32 {
     data_format::check(&*rig.disk, &rig.options.data).unwrap()
 }
@@ -197,7 +206,7 @@ async fn a_full_disk_opens_with_the_old_version_until_a_sweep_finds_space() {
         }
         // The second start finds whatever the first has left.
         for is_last in [false, true] {
-            rig.simulated.set_free_bytes(Some(0));
+            fill_disk(&rig);
             let store = rig.open();
             let queue = rig.queue(&store).await;
             rig.simulated.set_free_bytes(Some(0));
@@ -224,7 +233,7 @@ async fn the_old_version_gets_no_compressed_block_or_delayed_put() {
     // Only the test sweeps.
     rig.options.sweep = std::time::Duration::from_secs(3600);
     set_version(&rig, 1, FENCED);
-    rig.simulated.set_free_bytes(Some(0));
+    fill_disk(&rig);
     let store = rig.open();
     let queue = rig.queue(&store).await;
     rig.simulated.set_free_bytes(None);
