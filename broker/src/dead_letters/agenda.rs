@@ -199,8 +199,7 @@ mod tests {
     type Stored = BTreeMap<i64, u8>;
 
     fn agenda(ordering: Ordering) -> Agenda {
-        let mut options = SubscriptionConfig::default();
-        options.ordering = ordering;
+        let options = SubscriptionConfig { ordering, ..SubscriptionConfig::default() };
         Agenda::new(&options, MessageId::MIN)
     }
 

@@ -97,8 +97,7 @@ impl Check {
         let secrets = secrets_in(self.secret_file.as_deref())?;
         let secrets = secrets.into_iter().map(SigningSecret::try_from).collect::<Result<_, _>>().map_err(Failure::failed)?;
         let headers = headers_in(self.header_file.as_deref())?.unwrap_or_default();
-        let mut options = SubscriptionConfig::default();
-        options.call_timeout = self.call_timeout;
+        let mut options = SubscriptionConfig { call_timeout: self.call_timeout, ..SubscriptionConfig::default() };
         self.webhook_format.iter().try_for_each(|format| options.set("webhook-format", format)).map_err(Failure::usage)?;
         let (address, dial) = (url.to_string(), self.dial(&url.dial_address())?);
         let webhook = WebhookForwarder::for_check(url, secrets, &headers, dial, &options).map_err(Failure::failed)?;

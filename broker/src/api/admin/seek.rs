@@ -223,9 +223,11 @@ impl Seeks {
         let path = paths::checkpoint(queue.name.as_str(), partition, name);
         queue.unread.begins(partition, name, checkpoint.id.successor());
         if !self.broker.metadata.create_node(&path, &checkpoint.to_payload()).await? {
-            let mut progress = Progress::default();
             // A former owner's calls still have to end first, but their results no longer count.
-            progress.former_calls = self.broker.metadata.exists(&paths::former_calls(&path)).await?.then_some(0);
+            let progress = Progress {
+                former_calls: self.broker.metadata.exists(&paths::former_calls(&path)).await?.then_some(0),
+                ..Progress::default()
+            };
             self.broker.metadata.coordinator().set(&path, &progress.to_payload(checkpoint, usize::MAX).0, None).await?;
         }
         // A worker may have started meanwhile, and a standalone broker does not watch the node of one that runs.

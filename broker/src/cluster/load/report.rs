@@ -38,8 +38,8 @@ pub async fn report_load(claims: Claims, take_traffic: impl Fn() -> Vec<Traffic>
 pub(super) fn summarize(mut traffic: Vec<Traffic>, elapsed: Duration) -> LoadRecord {
     let rate = |weight: u64| u64::try_from(u128::from(weight) * 1000 / elapsed.as_millis().max(1)).unwrap_or(u64::MAX);
     traffic.sort_by_key(|traffic| Reverse(traffic.weight));
-    let mut report = LoadRecord::default();
-    report.rest = rate(traffic.iter().skip(MAX_LISTED).map(|traffic| traffic.weight).sum());
+    let mut report =
+        LoadRecord { rest: rate(traffic.iter().skip(MAX_LISTED).map(|traffic| traffic.weight).sum()), ..LoadRecord::default() };
     for Traffic { queue, partition, weight } in traffic.into_iter().take(MAX_LISTED) {
         report.queues.entry(queue).or_default().insert(partition, rate(weight));
     }

@@ -280,9 +280,7 @@ mod tests {
     }
 
     fn recovered(at: Moment) -> Notifications {
-        let mut stored = Notifications::default();
-        stored.recovered = Some(at.0);
-        stored
+        Notifications { recovered: Some(at.0), ..Notifications::default() }
     }
 
     #[tokio::test(start_paused = true)]

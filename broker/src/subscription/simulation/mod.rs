@@ -205,8 +205,7 @@ impl Simulation {
     }
 
     fn record(&self) -> SubscriberRecord {
-        let mut record = SubscriberRecord::default();
-        record.options = self.options.clone();
+        let mut record = SubscriberRecord { options: self.options.clone(), ..SubscriberRecord::default() };
         record.options.connections = self.connections;
         record.options.set("give-up-after", self.give_up_after).unwrap();
         record

@@ -73,8 +73,7 @@ impl WorkerContext {
     /// Derives the roster from the options and the endpoints. Returns true if it has changed.
     pub fn update_roster(&self) -> bool {
         let mut current = self.roster.lock();
-        let mut roster = Roster::default();
-        roster.paused = self.options().paused_topics().map(TopicId::of).collect();
+        let mut roster = Roster { paused: self.options().paused_topics().map(TopicId::of).collect(), ..Roster::default() };
         roster.set_tasks(self.group().endpoints().iter().map(|endpoint| endpoint.tasks().map(Arc::as_ref)));
         let roster = (roster != Roster::default()).then(|| Arc::new(roster));
         std::mem::replace(&mut *current, roster.clone()) != roster

@@ -84,12 +84,9 @@ impl Progress {
             self.is_decided = true;
             self.has_reloaded = false;
         }
-        let mut recipient = Recipient::default();
-        recipient.tasks = slot.tasks.as_deref();
-        recipient.wall_ms =
-            recipient.tasks.map(|_| context.store.now()).filter(|now| !is_doubted(now)).map(|now| now.earliest_ms);
-        recipient.replayed = state.checkpoint.past().replayed;
-        recipient.grant = self.grant;
+        let tasks = slot.tasks.as_deref();
+        let wall_ms = tasks.map(|_| context.store.now()).filter(|now| !is_doubted(now)).map(|now| now.earliest_ms);
+        let recipient = Recipient { tasks, wall_ms, replayed: state.checkpoint.past().replayed, grant: self.grant };
         state.poll_at(Demand::Call { capacity, can_read, recipient }, now).ok_or(NoBatch::Passed)
     }
 }

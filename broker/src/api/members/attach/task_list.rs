@@ -41,13 +41,14 @@ fn policy_of(task: &TTask) -> Result<TaskPolicy, String> {
     if let Some(attempts @ ..1) = task.attempts {
         return Err(format!("attempts is {attempts}; expected at least 1"));
     }
-    let mut policy = TaskPolicy::default();
-    policy.attempts = task.attempts.map(i32::unsigned_abs);
-    policy.retry_min = time("retry_min", task.retry_min_ms)?;
-    policy.retry_max = time("retry_max", task.retry_max_ms)?;
-    policy.timeout = time("timeout", task.timeout_ms)?;
-    policy.expires = time("expires", task.expires_ms)?;
-    policy.skips_missed = task.skips_missed == Some(true);
+    let policy = TaskPolicy {
+        attempts: task.attempts.map(i32::unsigned_abs),
+        retry_min: time("retry_min", task.retry_min_ms)?,
+        retry_max: time("retry_max", task.retry_max_ms)?,
+        timeout: time("timeout", task.timeout_ms)?,
+        expires: time("expires", task.expires_ms)?,
+        skips_missed: task.skips_missed == Some(true),
+    };
     if policy.retry_max.is_some() && policy.retry_min > policy.retry_max {
         return Err("retry_min is longer than retry_max".to_owned());
     }

@@ -172,9 +172,7 @@ mod tests {
 
     #[test]
     fn an_unread_job_does_not_get_the_age_of_another_task() {
-        let mut slow = TaskLoad::default();
-        slow.ready = 3;
-        slow.due_ms = Some(5);
+        let slow = TaskLoad { ready: 3, due_ms: Some(5), ..TaskLoad::default() };
         let known = [(TopicId::of(b"slow"), slow)].into();
         let basis = Basis { lag: 5, waiting: 0, due: Some(Moment(5)), other_due: Moment(50), known, paused: Vec::new() };
         let tasks = basis.divide(vec![total("slow", 3, 1), total("steady", 1, 1), total("rare", 1, 70)]);
@@ -183,9 +181,7 @@ mod tests {
 
     #[test]
     fn stored_waits_belong_to_the_task_that_has_waits_in_memory() {
-        let mut failing = TaskLoad::default();
-        failing.waiting = 3;
-        failing.running = 1;
+        let failing = TaskLoad { waiting: 3, running: 1, ..TaskLoad::default() };
         let known = [(TopicId::of(b"failing"), failing)].into();
         let paused = vec![TopicId::of(b"paused")];
         let basis = Basis { lag: 1650, waiting: 649, due: Some(Moment(5)), other_due: Moment(5), known, paused };
