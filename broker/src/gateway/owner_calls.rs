@@ -70,7 +70,9 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ReadTrends => status.trends_local,
         calls::ReadUsage => figures.usage_local,
         calls::RemoveAccepted => messages.remove_accepted,
+        calls::ResumeOwnedKey => selected_jobs.resume_key_local,
         calls::SeekPart => seeks.seek_part,
+        calls::SkipOwnedKey => selected_jobs.skip_key_local,
     }
     handle! {
         calls::FindLeftover => leftovers.find_local,

@@ -79,6 +79,10 @@ questions! {
     ReadTrends = "readTrends" -> Vec<((String, String), Trend)>;
     ReadUsage = "readUsage" -> Usage;
     RemoveAccepted = "removeAccepted" -> ();
+    /// The answer is the number of partitions in which the key was waiting.
+    ResumeOwnedKey = "resumeOwnedKey" -> u64;
+    /// The answer is the number of the key's messages, and how many of them are not stored as dead letters yet.
+    SkipOwnedKey = "skipOwnedKey" -> (u64, u64);
     /// The answer has the partitions whose new checkpoints are stored.
     SeekPart = "seekPart" -> (Vec<i16>, Skipped);
     InterruptOwnedKey = "interruptOwnedKey" -> Interrupted;
@@ -435,6 +439,19 @@ pub struct InterruptOwnedKey {
     pub subscriber: String,
     pub key: Vec<u8>,
     pub is_dry_run: bool,
+    pub partitions: Vec<i16>,
+}
+
+/// How 0.1.6 asks for one broker's part of `skipKey`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SkipOwnedKey(pub InterruptOwnedKey);
+
+/// How 0.1.6 asks for one broker's part of `resumeKey`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ResumeOwnedKey {
+    pub queue: String,
+    pub subscriber: String,
+    pub key: Vec<u8>,
     pub partitions: Vec<i16>,
 }
 

@@ -20,7 +20,7 @@ use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
 use crate::peer::ask;
-use crate::peer::calls::{Affected, CommandJobs, JobCommand};
+use crate::peer::calls::{Affected, CommandJobs, InterruptOwnedKey, JobCommand, ResumeOwnedKey, SkipOwnedKey};
 use crate::refusal::Refusal;
 use crate::subscription::{Commands, Selected, SkippedKey};
 use crate::wire::to_i64;
@@ -95,6 +95,21 @@ impl SelectedJobs {
 
     pub async fn command_local(&self, _: RequestContext, jobs: CommandJobs) -> Result<Affected, Refusal> {
         self.run_local(jobs).await
+    }
+
+    pub async fn skip_key_local(&self, _: RequestContext, SkipOwnedKey(part): SkipOwnedKey) -> Result<(u64, u64), Refusal> {
+        let InterruptOwnedKey { queue, subscriber, key, is_dry_run, partitions } = part;
+        let command = skip_or_count(is_dry_run);
+        let jobs = CommandJobs { queue, subscriber, selector: of_key(&key), command, partitions, is_whole_key: true };
+        let skipped = self.run_local(jobs).await?;
+        Ok((skipped.count, skipped.remaining))
+    }
+
+    pub async fn resume_key_local(&self, _: RequestContext, part: ResumeOwnedKey) -> Result<u64, Refusal> {
+        let ResumeOwnedKey { queue, subscriber, key, partitions } = part;
+        let command = JobCommand::Resume;
+        let jobs = CommandJobs { queue, subscriber, selector: of_key(&key), command, partitions, is_whole_key: true };
+        Ok(self.run_local(jobs).await?.count)
     }
 
     async fn plan(
