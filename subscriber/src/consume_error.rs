@@ -31,12 +31,12 @@ pub enum ConsumeError {
 impl ConsumeError {
     /// [`ConsumeError::Failed`] from any error, for use with `map_err`.
     pub fn failed(reason: impl Display) -> Self {
-        Self::Failed(reason.to_string())
+        Self::Failed(trace::displayed_reason(&reason))
     }
 
     /// [`ConsumeError::Rejected`] from any error, for use with `map_err`.
     pub fn rejected(reason: impl Display) -> Self {
-        Self::Rejected(reason.to_string())
+        Self::Rejected(trace::displayed_reason(&reason))
     }
 
     /// Retries the message after `delay` instead of the subscription's backoff, without counting an attempt. Only the messages ordered

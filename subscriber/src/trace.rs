@@ -26,12 +26,20 @@ pub(crate) fn record<E: Display + 'static>(error: &E) {
 
 /// The error's text, followed by each cause that it does not quote.
 pub(crate) fn reason<E: Display + 'static>(error: &E) -> String {
-    let add = |text: String, cause: String| if text.contains(&cause) { text } else { format!("{text}{CAUSED_BY}{cause}") };
-    let text = error.to_string();
     match sources(error) {
-        Some(sources) => sources.fold(text, add),
-        None => alternate_causes(error, &text).into_iter().fold(text, add),
+        Some(sources) => sources.fold(error.to_string(), add_cause),
+        None => displayed_reason(error),
     }
+}
+
+/// Like [`reason`], for an error that shows its causes only in the alternate format.
+pub(crate) fn displayed_reason(error: &impl Display) -> String {
+    let text = error.to_string();
+    alternate_causes(error, &text).into_iter().fold(text, add_cause)
+}
+
+fn add_cause(text: String, cause: String) -> String {
+    if text.contains(&cause) { text } else { format!("{text}{CAUSED_BY}{cause}") }
 }
 
 /// What the alternate format adds to `text`, as `anyhow` does with `: cause`. A format that changes the text is not a list of causes.
@@ -69,6 +77,7 @@ mod tests {
     use std::fmt;
 
     use super::*;
+    use crate::ConsumeError;
 
     #[derive(Debug, thiserror::Error)]
     #[error("cannot send")]
@@ -104,6 +113,8 @@ mod tests {
         assert_eq!(boxed(Outer(std::io::Error::other("cannot send")).into()), "cannot send");
         assert_eq!(boxed(Outer(std::io::Error::other(Cycle)).into()), "cannot send; caused by: again");
         assert_eq!(reason(&Report), "cannot send; caused by: refused");
+        assert_eq!(ConsumeError::rejected(Report), ConsumeError::Rejected(reason(&Report)));
+        assert_eq!(ConsumeError::failed(Report), ConsumeError::Failed(reason(&Report)));
         assert_eq!(reason(&serde_json::json!([1])), "[1]");
         assert_eq!(reason(&"cannot send"), "cannot send");
     }
