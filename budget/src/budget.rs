@@ -55,7 +55,7 @@ pub struct Budget(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     guaranteed: usize,
-    max: AtomicUsize,
+    max: usize,
     share: Share,
     shared: Arc<SharedMemory>,
     small: OnceLock<SmallLane>,
@@ -101,7 +101,7 @@ impl Budget {
     pub fn borrowing(guaranteed: usize, max: usize, share: Share, shared: Arc<SharedMemory>) -> Self {
         Self(Arc::new(Inner {
             guaranteed,
-            max: max.into(),
+            max,
             share,
             shared,
             small: OnceLock::new(),
@@ -120,13 +120,7 @@ impl Budget {
 
     /// The most that the budget can hold if other budgets borrow nothing.
     pub fn max(&self) -> usize {
-        self.0.max.load(SeqCst)
-    }
-
-    /// Changes the maximum. Existing reservations stay, even beyond it.
-    pub fn set_max(&self, max: usize) {
-        self.0.max.store(max, SeqCst);
-        self.serve(&mut self.0.tenants.lock());
+        self.0.max
     }
 
     /// Everything that is reserved, including by small requests that have passed.

@@ -94,7 +94,6 @@ fn try_set_is_bound_by_the_maximum_and_not_by_other_budgets() {
     let [mut first, mut second, mut third] = [1, 2, 3].map(|tenant| budget.count(Tenant::of(tenant), 0));
     assert!(first.try_set(50) && !first.try_set(51));
     assert!(second.try_set(40) && !third.try_set(11));
-    budget.set_max(10);
     assert!(first.try_set(45));
     assert_eq!((budget.used(), shared.borrowed()), (85, 85));
 }
