@@ -152,7 +152,7 @@ impl HQueueSubscriber {
     /// Sets an option of a new subscriber, named as on the command line without the dashes: `.option("max-attempts", "5")`.
     ///
     /// An invalid option fails [`start`](Self::start). An existing subscriber keeps its stored options, and a difference is logged as
-    /// a warning. Change them with [`Admin::set_subscriber`](crate::Admin::set_subscriber).
+    /// a warning. Change them with [`Admin::change_subscriber`](crate::Admin::change_subscriber).
     #[must_use]
     pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.insert(name.into(), value.into());
