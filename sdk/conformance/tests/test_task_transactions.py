@@ -3,7 +3,6 @@
 import json
 import re
 
-import pytest
 from proxy import Proxy
 from service import HOUR, Serve, Service
 
@@ -37,20 +36,12 @@ def test_a_bulk_call_takes_one_statement_for_each_chunk(serve: Serve, proxy: Pro
     # An SDK may send a chunk early when the database has answered the previous one.
     assert 3 <= len(web.said("statement")) <= 5
     assert proxy.accepted == 0
-    assert web.finish().logged("not in a transaction") == []
 
 
-def test_jobs_outside_a_transaction_are_written_with_one_warning(serve: Serve, proxy: Proxy) -> None:
+def test_a_job_outside_a_transaction_is_refused_before_it_is_written(serve: Serve, proxy: Proxy, language: str) -> None:
     web = serve(proxy.url, "mail")
-    web.enqueue("mail a transaction=autocommit", "mail b transaction=autocommit")
-    [warning] = web.finish().logged("not in a transaction")
-    assert "ERROR" not in warning
-    assert len(web.said("statement")) == 2
-
-
-def test_jobs_outside_a_transaction_do_not_share_a_statement(serve: Serve, proxy: Proxy, language: str) -> None:
-    if language == "rust":
-        pytest.skip("the application runs the statements")
-    web = serve(proxy.url, "mail")
-    assert web.many(f"mail {n} transaction=autocommit" for n in range(3)) == ["return", "3"]
-    assert len(web.said("statement")) == 3
+    assert web.attempt("enqueue mail a transaction=autocommit") == ["raise", "CLIENT"]
+    # In Rust, the application runs the statements of a bulk call.
+    if language != "rust":
+        assert web.many(f"mail {n} transaction=autocommit" for n in range(3))[0] == "raise"
+    assert (web.finish().said("statement"), proxy.accepted) == ([], 0)

@@ -9,7 +9,7 @@ import (
 // statusIdle is how PostgreSQL reports that a connection has no transaction.
 const statusIdle = 'I'
 
-// isAutoCommitting reports whether a handle that has just run a statement is known to be outside a transaction.
+// isAutoCommitting reports whether a handle is known to be outside a transaction.
 //
 // The SDK does not depend on pgx, so it knows those types by name. It calls no method of any other type, which may be a strict mock.
 func isAutoCommitting(handle any) bool {
@@ -44,12 +44,4 @@ func resultOf(method reflect.Value) any {
 		return nil
 	}
 	return method.Call(nil)[0].Interface()
-}
-
-func (r *Registry) warnOfAutoCommit(handle any) {
-	r.autoCommitWarning.Do(func() {
-		const text = "hqueue: a job was given a pool or a connection that is not in a transaction, so a rollback will not remove it. " +
-			"Pass the transaction that Begin returns"
-		r.logger().Warn(text, "type", fmt.Sprintf("%T", handle))
-	})
 }

@@ -52,10 +52,8 @@ type Registry struct {
 	config Config
 
 	// closing makes a second Close wait for the first.
-	closing sync.Mutex
-	// autoCommitWarning is logged for the first job whose Transaction turns out to be none.
-	autoCommitWarning sync.Once
-	namedGroups       namedGroups
+	closing     sync.Mutex
+	namedGroups namedGroups
 
 	mutex  sync.Mutex
 	client *hqueue.Client

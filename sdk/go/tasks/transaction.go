@@ -24,8 +24,8 @@ const bulkStatement = "SELECT hqueue_outbox.put($1::text, job->>0, job->>1, job-
 
 // A Transaction runs a statement in the caller's PostgreSQL transaction. [SQL] and [Pgx] make one.
 //
-// Both also accept a pool, or a connection outside a transaction. The job then survives a rollback, and the registry warns once. It cannot
-// detect that for a *sql.Conn of a driver other than pgx, or for a Transaction that you write yourself.
+// With either, an enqueue fails for a pool or a connection outside a transaction, because a rollback could not undo the job. They cannot
+// detect that for a *sql.Conn of a driver other than pgx.
 type Transaction func(ctx context.Context, statement string, arguments ...any) error
 
 // MarshalJSON lets [JobOptions] be written as JSON. It fails unless the transaction is nil, because JSON would lose it.
@@ -36,37 +36,26 @@ func (t Transaction) MarshalJSON() ([]byte, error) {
 	return []byte("null"), nil
 }
 
-// SQL adapts a *sql.Tx, or anything else with its method ExecContext. A *sql.DB commits each job at once, and causes a warning.
+// SQL adapts a *sql.Tx, or anything else with its method ExecContext. It does not accept a *sql.DB.
 func SQL[R any](tx interface {
 	ExecContext(context.Context, string, ...any) (R, error)
 }) Transaction {
 	return adapt(tx, tx.ExecContext)
 }
 
-// Pgx adapts a pgx.Tx, or anything else with its method Exec. A pool, or a connection outside a transaction, commits each job at once,
-// and causes a warning.
+// Pgx adapts a pgx.Tx, or anything else with its method Exec. It does not accept a pool, or a connection outside a transaction.
 func Pgx[R any](tx interface {
 	Exec(context.Context, string, ...any) (R, error)
 }) Transaction {
 	return adapt(tx, tx.Exec)
 }
 
-// An outboxContext tells [SQL] and [Pgx] which registry is calling, since a Transaction has no parameter for that.
-type outboxContext struct {
-	context.Context
-	registry *Registry
-}
-
 func adapt[R any](handle any, exec func(context.Context, string, ...any) (R, error)) Transaction {
 	return func(ctx context.Context, statement string, arguments ...any) error {
-		caller, isEnqueue := ctx.(outboxContext)
-		if isEnqueue {
-			ctx = caller.Context
+		if isAutoCommitting(handle) {
+			return fmt.Errorf("a %T is not in a transaction, so a rollback could not undo the job: pass the result of Begin", handle)
 		}
 		_, err := exec(ctx, statement, arguments...)
-		if err == nil && isEnqueue && isAutoCommitting(handle) {
-			caller.registry.warnOfAutoCommit(handle)
-		}
 		return err
 	}
 }
@@ -100,7 +89,7 @@ func (r *Registry) putInOutbox(ctx context.Context, tx Transaction, puts []hqueu
 		parameters = []any{string(encoded)}
 		subject = fmt.Sprintf("%d jobs", len(rows))
 	}
-	if err := tx(outboxContext{ctx, r}, statement, append([]any{r.queue}, parameters...)...); err != nil {
+	if err := tx(ctx, statement, append([]any{r.queue}, parameters...)...); err != nil {
 		return usagef("cannot put %s into the outbox: %w", subject, err)
 	}
 	return nil

@@ -1,4 +1,4 @@
-"""A rollback undoes a job, or else the enqueue has warned that it cannot."""
+"""A rollback undoes a job, or else the enqueue is refused."""
 
 import asyncio
 import contextlib
@@ -53,12 +53,12 @@ def shop(database):
     return Shop(database.url)
 
 
-def warnings(caplog):
-    return caplog.text.count("not in a transaction")
+def refused():
+    return pytest.raises(ValueError, match="not in a transaction")
 
 
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
-def test_sqlalchemy(shop, caplog, driver):
+def test_sqlalchemy(shop, driver):
     engine = shop.engine(create_engine, driver)
     for transaction in (Session(engine), scoped_session(sessionmaker(engine)), engine.connect(), engine.raw_connection()):
         for end in (transaction.rollback, transaction.commit):
@@ -66,16 +66,15 @@ def test_sqlalchemy(shop, caplog, driver):
             shop.tasks.enqueue_many(shop.jobs(transaction, AWKWARD, 2))
             end()
         transaction.close()
-    assert (shop.committed(), warnings(caplog)) == (["commit", AWKWARD, 2] * 4, 0)
     with pytest.raises(TypeError, match="not Engine"):
         shop.note.using(transaction=engine).enqueue("refused")
-    with Session(shop.engine(create_engine, driver, isolation_level="AUTOCOMMIT")) as session:
+    with Session(shop.engine(create_engine, driver, isolation_level="AUTOCOMMIT")) as session, refused():
         shop.note.using(transaction=session).enqueue("at once")
-    assert (shop.committed()[-1], warnings(caplog)) == ("at once", 1)
+    assert shop.committed() == ["commit", AWKWARD, 2] * 4
 
 
 @pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
-def test_async_sqlalchemy(shop, caplog, driver):
+def test_async_sqlalchemy(shop, driver):
     async def main():
         engine = shop.engine(create_async_engine, driver)
         scoped = async_scoped_session(async_sessionmaker(engine), asyncio.current_task)
@@ -87,47 +86,54 @@ def test_async_sqlalchemy(shop, caplog, driver):
             with pytest.raises(TypeError, match="needs aenqueue"):
                 shop.note.using(transaction=transaction).enqueue("refused")
             await transaction.close()
+        async with AsyncSession(shop.engine(create_async_engine, driver, isolation_level="AUTOCOMMIT")) as session:
+            with refused():
+                await shop.note.using(transaction=session).aenqueue("at once")
 
     asyncio.run(main())
-    assert (shop.committed(), warnings(caplog)) == (["commit", AWKWARD, 2] * 3, 0)
+    assert shop.committed() == ["commit", AWKWARD, 2] * 3
 
 
 @pytest.mark.parametrize("driver", [psycopg, psycopg2])
 @pytest.mark.parametrize("is_cursor", [False, True])
-def test_auto_commit_warns_once_and_only_outside_a_block(shop, caplog, driver, is_cursor):
+def test_auto_commit_is_refused_only_outside_a_block(shop, driver, is_cursor):
     with contextlib.closing(driver.connect(shop.url)) as connection:
         connection.autocommit = True
         cursor = connection.cursor()
         enqueue = shop.note.using(transaction=cursor if is_cursor else connection).enqueue
         cursor.execute("BEGIN")
         enqueue(0)
-        cursor.execute("ROLLBACK")
-        assert warnings(caplog) == 0
-        enqueue(1)
-        enqueue(2)
-    assert (shop.committed(), warnings(caplog)) == ([1, 2], 1)
+        cursor.execute("COMMIT")
+        with refused():
+            enqueue(1)
+        with connection.transaction() if driver is psycopg else connection:
+            enqueue(2)
+    assert shop.committed() == [0, 2]
 
 
-def test_async_drivers_warn_outside_a_transaction(shop, caplog):
-    async def warns(transaction):
-        caplog.clear()
-        fresh = Shop(shop.url)
-        await fresh.tasks.aenqueue_many(fresh.jobs(transaction, 1, 2))
-        return warnings(caplog) == 1
+def test_async_drivers_are_refused_outside_a_transaction(shop):
+    async def check_refused(transaction):
+        with refused():
+            await shop.note.using(transaction=transaction).aenqueue("alone")
+        with pytest.raises(EnqueueManyError, match="not in a transaction"):
+            await shop.tasks.aenqueue_many(shop.jobs(transaction, "in", "bulk"))
 
     async def main():
         async with asyncpg.create_pool(shop.url, min_size=1) as pool, pool.acquire() as connection:
-            assert await warns(pool)
-            assert await warns(connection)
+            await check_refused(pool)
+            await check_refused(connection)
             async with connection.transaction():
-                assert not await warns(connection)
+                await shop.note.using(transaction=connection).aenqueue(1)
         async with shop.engine(create_async_engine, "asyncpg").begin() as connection:
-            assert await warns((await connection.get_raw_connection()).driver_connection)
+            await check_refused((await connection.get_raw_connection()).driver_connection)
         async with await psycopg.AsyncConnection.connect(shop.url, autocommit=True) as connection:
-            assert await warns(connection)
+            await check_refused(connection)
+            await check_refused(connection.cursor())
+            async with connection.transaction():
+                await shop.note.using(transaction=connection).aenqueue(2)
 
     asyncio.run(main())
-    assert shop.committed() == [1, 2] * 5
+    assert shop.committed() == [1, 2]
 
 
 def test_a_list_takes_one_statement_for_each_chunk_of_a_transaction(shop):
@@ -152,12 +158,11 @@ def test_a_generator_may_end_the_transaction_between_its_jobs(shop):
     assert shop.committed() == ["commit", "commit"]
 
 
-@pytest.mark.parametrize(("autocommit", "failed", "committed"), [(False, [0, 1, 2, 3], []), (True, [2], [0, 1])])
-def test_a_refused_job_fails_the_earlier_ones_only_in_a_transaction(shop, autocommit, failed, committed):
-    with psycopg.connect(shop.url, autocommit=autocommit) as connection:
+def test_a_job_that_the_database_refuses_fails_the_earlier_ones(shop):
+    with psycopg.connect(shop.url) as connection:
         jobs = shop.jobs(connection, *range(4))
         jobs[2] = shop.note.using(transaction=connection, delay=400 * 86400).job("too late")
         with pytest.raises(EnqueueManyError, match="366 days") as raised:
             shop.tasks.enqueue_many(jobs)
-    assert [each.index for each in raised.value.failed] == failed
-    assert shop.committed() == committed
+    assert [each.index for each in raised.value.failed] == [0, 1, 2, 3]
+    assert shop.committed() == []

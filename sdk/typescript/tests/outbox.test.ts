@@ -87,21 +87,17 @@ test("pools, connections and query builders", async (t) => {
     });
   }
 
-  await t.test("only a pool and a client outside a transaction cause a warning", async (inner) => {
-    const countWarnings = async (transaction: Transaction) => {
-      const warn = inner.mock.fn();
-      const ping = new Tasks("warned", { logger: { warn, error: warn } }).declare("ping");
-      await ping.enqueue(undefined, { transaction });
-      await ping.enqueue(undefined, { transaction });
-      return warn.mock.callCount();
-    };
+  await t.test("a pool and a client outside a transaction are refused", async (inner) => {
+    const ping = new Tasks("refused").declare("ping");
     const client = await pool.connect();
     atEnd(inner, () => client.release());
-    assert.deepEqual([await countWarnings(pool), await countWarnings(client)], [1, 1]);
+    for (const transaction of [pool, client]) {
+      await assert.rejects(ping.enqueue(undefined, { transaction }), { name: "TypeError", message: /not in a transaction/ });
+    }
     await client.query("BEGIN");
-    assert.equal(await countWarnings(client), 0);
-    await client.query("ROLLBACK");
-    assert.equal((await valuesIn("warned")).length, 4);
+    await ping.enqueue(undefined, { transaction: client });
+    await client.query("COMMIT");
+    assert.equal((await valuesIn("refused")).length, 1);
   });
 });
 

@@ -1,7 +1,6 @@
 //! Enqueues jobs through the outbox, in the application's PostgreSQL transaction.
 
 use std::any::type_name;
-use std::sync::Once;
 
 use hqueue_protocol::key::KEY_HEADER;
 use serde_json::{Map, Value};
@@ -19,9 +18,6 @@ const STATEMENT: &str = "SELECT hqueue_outbox.put($1::text, $2::text, $3::text, 
 const BULK_STATEMENT: &str = "SELECT hqueue_outbox.put($1::text, job->>0, job->>1, key => job->>2, headers => (job->>3)::jsonb, \
     delay => coalesce((job->>4)::float8, (job->>5)::float8 - 1000 * extract(epoch FROM clock_timestamp())) * interval '1 millisecond') \
     FROM jsonb_array_elements($2::text::jsonb) WITH ORDINALITY AS jobs (job, place) ORDER BY place";
-
-/// The types that commit each statement at once, as they appear in the name of a driver's future.
-const AUTO_COMMITTING: [&str; 2] = ["tokio_postgres::client::Client", "sqlx_core::pool::Pool"];
 
 type Statement = (&'static str, Vec<Option<String>>);
 type Row = [Option<String>; 6];
@@ -43,7 +39,6 @@ impl Tasks {
     ///
     /// `execute` gets one statement and its parameters, and runs it in the transaction. With `tokio-postgres`, pass
     /// `|sql, parameters| transaction.execute_raw(sql, parameters)`. A recording does not call it.
-    /// A pool or a plain connection commits the job at once. That causes one warning if the type of the future shows it.
     ///
     /// This does not connect to a broker, so there is no message id. The job cannot have a name, a schedule or an idempotency key.
     ///
@@ -51,8 +46,9 @@ impl Tasks {
     ///
     /// `|sql, parameters| parameters.into_iter().fold(sqlx::query(sql), sqlx::query::Query::bind).execute(&mut *tx)`.
     ///
-    /// The warning is logged if the closure directly returns the future of a `tokio_postgres::Client`, even after a manual `BEGIN`,
-    /// or that of a query on a `sqlx::Pool`. The SDK cannot see into an `async` block.
+    /// A pool or a plain connection would commit the job at once. So this fails with [`Error::Invalid`] if the closure directly returns
+    /// the future of a `tokio_postgres::Client`, or that of a query on a `sqlx::Pool`. The SDK cannot see into an `async` block, so use
+    /// one for a `Client` on which you have run `BEGIN` yourself.
     pub async fn enqueue_in<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         job: NewJob,
@@ -63,8 +59,8 @@ impl Tasks {
         if let Some(recording) = &self.recording {
             recording.enqueue(&put, true)?;
         } else {
+            require_transaction(type_name::<F>())?;
             execute(STATEMENT, parameters).await.map_err(TransactionError::Database)?;
-            warn_of_auto_commit(self.queue_name(), type_name::<F>());
         }
         Ok(())
     }
@@ -86,14 +82,17 @@ impl Tasks {
     }
 }
 
-/// A refusal would break programs that do this on purpose.
-fn warn_of_auto_commit(queue: &str, future: &str) {
-    static WARNED: Once = Once::new();
-    if let Some(driver) = AUTO_COMMITTING.iter().find(|driver| future.contains(**driver)) {
-        WARNED.call_once(|| {
-            tracing::warn!(queue, driver, "the job is not in a transaction of the driver, so it may survive a rollback");
-        });
+/// The SDK depends on no driver, so it knows a pool or a plain connection by the type name of the statement's future.
+fn require_transaction(future: &str) -> Result<(), Error> {
+    // The type arguments of an application's own function say nothing about the connection that it uses.
+    let (function, type_arguments) = future.split_once('<').unwrap_or((future, ""));
+    let is_client = function.contains("tokio_postgres::client::Client::");
+    let is_pool = function.starts_with("sqlx_core::") && type_arguments.contains("sqlx_core::pool::Pool<");
+    if is_client || is_pool {
+        let problem = "the pool or client is not in a transaction, so a rollback could not undo the job";
+        return Err(Error::Invalid(format!("{problem}: run the statement on the driver's transaction")));
     }
+    Ok(())
 }
 
 fn chunks_of(jobs: impl IntoIterator<Item = NewJob>) -> Result<Vec<(Chunk, Vec<Row>)>, Error> {

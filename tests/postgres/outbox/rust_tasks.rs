@@ -14,6 +14,8 @@ async fn enqueue(url: &str) {
     let (mut client, connection) = tokio_postgres::connect(url, tokio_postgres::NoTls).await.unwrap();
     tokio::spawn(connection);
     let tasks = Tasks::new("jobs");
+    let at_once = tasks.enqueue_in(CHARGE.job(&json!({})), |sql, parameters| client.execute_raw(sql, parameters)).await;
+    assert!(matches!(at_once, Err(TransactionError::Job(error)) if error.to_string().contains("not in a transaction")));
     for commits in [false, true] {
         let tx = client.transaction().await.unwrap();
         let enqueue = async |options| {

@@ -11,7 +11,7 @@ import { checkOptions } from "../options";
 import { Pending } from "../pending";
 import type { Receipt } from "../put";
 import { Many } from "./many";
-import { Outbox } from "./outbox";
+import { putInOutbox } from "./outbox";
 import { errorOf, Outgoing } from "./outgoing";
 import type { Recorder } from "./recording";
 import type { Sender } from "./sender";
@@ -53,7 +53,6 @@ export class Enqueuer {
   readonly #queue: string;
   readonly #sender: () => Sender;
   readonly #log: Log;
-  readonly #outbox: Outbox;
   readonly #timeoutMs: number;
 
   /** `sender` is called only when a broker is needed. */
@@ -61,7 +60,6 @@ export class Enqueuer {
     this.#queue = queue;
     this.#sender = sender;
     this.#log = log;
-    this.#outbox = new Outbox(queue, log);
     this.#timeoutMs = checkTimeout(timeoutMs);
   }
 
@@ -125,6 +123,6 @@ export class Enqueuer {
       return Promise.resolve();
     }
     const transaction = jobs[0]?.options.transaction;
-    return transaction ? this.#outbox.put(transaction, jobs) : sender().store(jobs, timeoutMs, signal);
+    return transaction ? putInOutbox(this.#queue, transaction, jobs) : sender().store(jobs, timeoutMs, signal);
   }
 }

@@ -2,7 +2,6 @@
 
 import { describe } from "../errors";
 import { abortable, soon } from "../time";
-import { isOutsideTransaction } from "./outbox";
 import { errorOf, notSent, type Outgoing, textOf, type Way } from "./outgoing";
 import type { Job } from "./task";
 
@@ -146,9 +145,7 @@ export class Many {
     }
   }
 
-  #goesAlone({ naming, options }: Outgoing): boolean {
-    // Outside a transaction, the jobs before one that the database refuses must stay stored.
-    if (options.transaction) return isOutsideTransaction(options.transaction);
+  #goesAlone({ naming }: Outgoing): boolean {
     // Any other iterable may cancel or replace a job that it has given.
     return naming !== undefined && !this.#isFromArray;
   }

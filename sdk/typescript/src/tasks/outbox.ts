@@ -1,7 +1,6 @@
 // Enqueues jobs in the application's PostgreSQL transaction. See docs/outbox.md.
 
 import { isUtf8 } from "node:buffer";
-import type { Log } from "../log";
 import { type Data, dataEntries } from "../message";
 import { dueTime, type Receipt } from "../put";
 import type { Outgoing } from "./outgoing";
@@ -19,35 +18,22 @@ const PUT_MANY = `SELECT hqueue_outbox.put($1::text, job->>0, job->>1, job->>2, 
 /** The job gets its partition and its id only when a broker relays it. */
 export const OUTBOX_RECEIPT: Receipt = Object.freeze({ partition: -1, duplicate: false, replaced: false });
 
-export class Outbox {
-  readonly #queue: string;
-  readonly #log: Log;
-  #hasWarned = false;
-
-  constructor(queue: string, log: Log) {
-    this.#queue = queue;
-    this.#log = log;
+/** Runs one statement, and rejects with the driver's error. */
+export async function putInOutbox(queue: string, transaction: Transaction, jobs: readonly Outgoing[]): Promise<void> {
+  if (isOutsideTransaction(transaction)) {
+    const problem = "the pool or client is not in a transaction, so a rollback could not undo the job";
+    throw new TypeError(`${problem}. Pass the client on which you have awaited BEGIN`);
   }
-
-  /** Runs one statement, and rejects with the driver's error. */
-  async put(transaction: Transaction, jobs: readonly Outgoing[]): Promise<void> {
-    const rows = jobs.map(outboxParameters);
-    // The error of a driver does not say whether the statement has run.
-    for (const job of jobs) job.maybeStored = true;
-    // The driver may have a BEGIN queued before the statement or a COMMIT after it, so one look is not enough.
-    const wasOutside = isOutsideTransaction(transaction);
-    if (rows.length === 1) await transaction.query(PUT, [this.#queue, ...rows.flat()]);
-    else await transaction.query(PUT_MANY, [this.#queue, JSON.stringify(rows)]);
-    for (const job of jobs) job.receipt = OUTBOX_RECEIPT;
-    if (this.#hasWarned || !wasOutside || !isOutsideTransaction(transaction)) return;
-    this.#hasWarned = true;
-    const problem = `a job of queue ${this.#queue} was given a pool or a connection that is not in a transaction`;
-    this.#log.write("warn", `${problem}, so a rollback will not remove it. Pass the client on which you have run BEGIN`);
-  }
+  const rows = jobs.map(outboxParameters);
+  // The error of a driver does not say whether the statement has run.
+  for (const job of jobs) job.maybeStored = true;
+  if (rows.length === 1) await transaction.query(PUT, [queue, ...rows.flat()]);
+  else await transaction.query(PUT_MANY, [queue, JSON.stringify(rows)]);
+  for (const job of jobs) job.receipt = OUTBOX_RECEIPT;
 }
 
 /** Recognizes a pool of `pg`, and a client that PostgreSQL has reported as idle. Nothing is known about other objects. */
-export function isOutsideTransaction(handle: Transaction & { idleCount?: unknown; getTransactionStatus?: unknown }): boolean {
+function isOutsideTransaction(handle: Transaction & { idleCount?: unknown; getTransactionStatus?: unknown }): boolean {
   if (typeof handle.idleCount === "number") return true;
   return typeof handle.getTransactionStatus === "function" && handle.getTransactionStatus() === "I";
 }

@@ -49,8 +49,8 @@ export type ScheduleOptions = Pick<PutOptions, "cron" | "timeZone" | "everyMs">;
  * A PostgreSQL connection with an open transaction, such as a client of `pg`. The manual has adapters for other libraries.
  * The driver's own errors and timeouts apply to an enqueue in a transaction.
  *
- * With a pool, or a client on which you have not run `BEGIN`, the job survives your rollback. The SDK warns once about a pool of `pg`, and
- * about such a client if your version of `pg` has `getTransactionStatus`. It cannot detect either behind an adapter.
+ * An enqueue rejects with a `TypeError` for a pool of `pg`, because a rollback could not undo the job. It does so for a client on which you
+ * have not awaited `BEGIN` too, if your version of `pg` has `getTransactionStatus`. It cannot detect either behind an adapter.
  */
 export interface Transaction {
   /** Runs one statement. The placeholders are `$1`, `$2` and so on, each once and in order. */

@@ -89,10 +89,8 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
     def _put(self, queue_name: str, request: Request) -> Receipt:
         if self._settings.outbox is None:
             return self._settings.sender(queue_name).put(request)
-        # With this setting, an enqueue outside `atomic` is ordinary, and gets no warning.
         request = dataclasses.replace(request, transaction=connections[self._settings.outbox])
-        _outbox.write(request.transaction, [_outbox.parameters(self._settings.queue(queue_name), request)])
-        return _outbox.RECEIPT
+        return _outbox.put(request.transaction, [_outbox.parameters(self._settings.queue(queue_name), request)])
 
 
 def _request(result: Any, settings: Settings) -> Request:

@@ -200,8 +200,7 @@ class _Bulk:
             return None
         if request.transaction is None:
             return self._target.named_job(request)
-        # Outside a transaction, the jobs before one that the database refuses must stay stored.
-        return None if _outbox.will_commit(request.transaction) else _outbox.parameters(self._target.name, request)
+        return _outbox.parameters(self._target.name, request)
 
     async def _flush(self) -> None:
         while self._filling.jobs or self._in_flight:
@@ -233,7 +232,7 @@ class _Bulk:
         target: Any = self._target
         arguments: tuple[object, ...] = (request,)
         if chunk.rows:
-            target = target.outbox
+            target = _outbox
             arguments = (request.transaction, chunk.rows)
         try:
             if self._failed:

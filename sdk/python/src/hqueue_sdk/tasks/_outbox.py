@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from typing import Any
 
 from .._message import Data, Receipt, to_bytes
-from .._threads import logger
 from ._request import Request, invent_key
 
 Row = tuple[str, str, str, str, str, float | None]
@@ -27,31 +26,8 @@ _IDLE = 0
 """libpq's status of a connection that has no open transaction."""
 
 
-class Outbox:
-    """Writes rows with one statement. It only warns if there is no transaction, because the job is still stored and runs."""
-
-    _has_warned = False
-
-    def put(self, transaction: object, rows: Sequence[Row]) -> Receipt:
-        self._check(write(transaction, rows))
-        return RECEIPT
-
-    async def aput(self, transaction: object, rows: Sequence[Row]) -> Receipt:
-        self._check(await _awrite(transaction, rows))
-        return RECEIPT
-
-    def _check(self, used: object) -> None:
-        if not self._has_warned and _has_committed(used):
-            self._has_warned = True
-            logger.warning(
-                "a job was enqueued on a %s that is not in a transaction, so a rollback cannot undo it: "
-                "pass the connection of an open transaction, or SQLAlchemy's session itself",
-                type(used).__name__,
-            )
-
-
-def write(transaction: Any, rows: Sequence[Row]) -> object:
-    """Returns the driver's connection or cursor that it has used."""
+def put(transaction: Any, rows: Sequence[Row]) -> Receipt:
+    """Writes the rows with one statement. Raises `ValueError` instead if a rollback could not undo that."""
     if _is_async(transaction):
         raise TypeError("an async transaction needs aenqueue or aenqueue_many")
     statement, values = _statement(rows)
@@ -59,32 +35,38 @@ def write(transaction: Any, rows: Sequence[Row]) -> object:
         transaction = transaction.connection()
     if _is_instance(transaction, "sqlalchemy.engine", "Connection"):
         # SQLAlchemy begins its transaction only for a statement that goes through it.
+        if getattr(transaction.connection.dbapi_connection, "autocommit", None) is True:
+            _require_transaction(transaction.connection.driver_connection)
         named = {f"p{index}": value for index, value in enumerate(values)}
         transaction.execute(sys.modules["sqlalchemy"].text(statement % tuple(f"(:{name})" for name in named)), named).close()
-        return transaction.connection.driver_connection
-    if hasattr(transaction, "fetchone"):
+    elif hasattr(transaction, "fetchone"):
+        _check_cursor(transaction, transaction)
         transaction.execute(statement, values)
-        return getattr(transaction, "connection", transaction)
-    if hasattr(transaction, "cursor"):
+    elif hasattr(transaction, "cursor"):
         with contextlib.closing(transaction.cursor()) as cursor:
+            _check_cursor(cursor, transaction)
             cursor.execute(statement, values)
-            return getattr(cursor, "connection", transaction)
-    raise TypeError(f"transaction must be a DB-API connection or cursor, or SQLAlchemy's session or connection, not {type(transaction).__name__}")
+    else:
+        raise TypeError(f"transaction must be a DB-API connection or cursor, or SQLAlchemy's session or connection, not {type(transaction).__name__}")
+    return RECEIPT
 
 
-async def _awrite(transaction: Any, rows: Sequence[Row]) -> object:
+async def aput(transaction: Any, rows: Sequence[Row]) -> Receipt:
     if _is_instance(transaction, "sqlalchemy.ext.asyncio", "async_scoped_session"):
         transaction = transaction()
     if _is_instance(transaction, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection"):
-        return await transaction.run_sync(write, rows)
+        await transaction.run_sync(put, rows)
+        return RECEIPT
     statement, values = _statement(rows)
     if hasattr(transaction, "fetchval"):
+        _require_transaction(transaction)
         await transaction.execute(statement % tuple(f"${index + 1}" for index in range(len(values))), *values)
-        return transaction
-    if _is_async(transaction):
+    elif _is_async(transaction):
+        _require_transaction(getattr(transaction, "connection", transaction))
         await transaction.execute(statement, values)
-        return getattr(transaction, "connection", transaction)
-    raise TypeError(f"in an async enqueue, transaction must be an async connection, cursor or session, not {type(transaction).__name__}")
+    else:
+        raise TypeError(f"in an async enqueue, transaction must be an async connection, cursor or session, not {type(transaction).__name__}")
+    return RECEIPT
 
 
 def _statement(rows: Sequence[Row]) -> tuple[str, tuple[object, ...]]:
@@ -100,22 +82,32 @@ def _is_async(transaction: object) -> bool:
     return hasattr(transaction, "fetchval") or inspect.iscoroutinefunction(getattr(transaction, "execute", None))
 
 
-def _has_committed(used: Any) -> bool:
-    """Asks the driver after the statement, when it has begun any implicit transaction."""
-    if _is_instance(used, "asyncpg", "Connection"):
-        return not used.is_in_transaction()
-    if (status := getattr(getattr(used, "info", None), "transaction_status", None)) is not None:
-        return bool(status == _IDLE)
-    return _is_instance(used, "asyncpg", "Pool") or getattr(used, "autocommit", None) is True
+def _commits_at_once(connection: Any) -> bool:
+    if _is_instance(connection, "asyncpg", "Pool"):
+        return True
+    if _is_instance(connection, "asyncpg", "Connection"):
+        return not connection.is_in_transaction()
+    status = getattr(getattr(connection, "info", None), "transaction_status", _IDLE)
+    return getattr(connection, "autocommit", None) is True and status == _IDLE
 
 
-def will_commit(transaction: object) -> bool:
-    """Whether the driver shows, before a statement, that it would be committed at once."""
-    # A closed connection may refuse the question. The statement then reports that.
-    with contextlib.suppress(Exception):
-        used = getattr(transaction, "connection", transaction) if hasattr(transaction, "fetchone") else transaction
-        return getattr(used, "autocommit", True) is True and _has_committed(used)
-    return False
+def _require_transaction(connection: object) -> None:
+    if _commits_at_once(connection):
+        raise ValueError(
+            f"the {type(connection).__name__} is not in a transaction, so a rollback could not undo the job: "
+            "pass the connection of an open transaction, or SQLAlchemy's session itself"
+        )
+
+
+def _check_cursor(cursor: Any, owner: object) -> None:
+    # Outside `atomic`, Django commits every write at once, and a job is no exception.
+    if _is_instance(cursor, "django.db.backends.utils", "CursorWrapper"):
+        return
+    connection = getattr(cursor, "connection", owner)
+    if _is_instance(connection, "psycopg2.extensions", "connection") and _commits_at_once(connection):
+        # In auto-commit, psycopg2 begins the transaction of a `with` block only at its first statement.
+        cursor.execute("SELECT 1")
+    _require_transaction(connection)
 
 
 def parameters(queue: str, request: Request) -> Row:

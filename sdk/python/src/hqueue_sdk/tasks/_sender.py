@@ -55,7 +55,6 @@ class Sender:
         if not 0 <= retry_for <= _MAX_RETRY_SECONDS:
             raise ValueError(f"retry_for must be 0 to {_MAX_RETRY_SECONDS} seconds")
         self.name = name
-        self.outbox = _outbox.Outbox()
         self._clients = [] if client is None else [client]
         self._destination: Destination | None = None
         self._named = NamedEnqueues()
@@ -99,14 +98,14 @@ class Sender:
 
     def put(self, request: Request) -> Receipt:
         if request.transaction is not None:
-            return self.outbox.put(request.transaction, [_outbox.parameters(self.name, request)])
+            return _outbox.put(request.transaction, [_outbox.parameters(self.name, request)])
         if request.has_naming:
             return block_on(self._put_named(request))
         return self.destination.put(request)
 
     async def aput(self, request: Request) -> Receipt:
         if request.transaction is not None:
-            return await self.outbox.aput(request.transaction, [_outbox.parameters(self.name, request)])
+            return await _outbox.aput(request.transaction, [_outbox.parameters(self.name, request)])
         if request.has_naming:
             return await wait_on(self._put_named(request))
         return await self.destination.aput(request)

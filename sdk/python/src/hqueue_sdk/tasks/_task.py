@@ -126,8 +126,8 @@ class Task(Enqueuer[P], Generic[P, R_co]):
         With SQLAlchemy, pass the session itself, because the driver's connection inside it may not have begun the transaction yet. If the
         session has several databases, pass its connection to the one with the outbox.
 
-        On asyncpg's pool, or on a connection in auto-commit outside a transaction block, the job is committed at once, and a rollback
-        cannot undo it. Each `Tasks` object then logs one warning that says `not in a transaction`.
+        The enqueue raises `ValueError` for asyncpg's pool, and for a connection in auto-commit outside a transaction block, because a
+        rollback could not undo the job. Django's connection is accepted outside `atomic`, where it commits the job at once.
         """
         request = Request(
             task=self.name,

@@ -47,12 +47,15 @@ class TaskTransactionTest {
       closed.close();
       Tasks tasks = TaskFixtures.builder("jobs").client(closed).build();
       Task<Mail> mail = tasks.define("mail", Mail.class);
+      assertThrows(IllegalArgumentException.class, () -> mail.enqueue(Mail.to("at once"), in(connection)));
+      connection.setAutoCommit(false);
       HQueueException noOutbox = failure(Code.FAILED, () -> mail.enqueue(Mail.to("early"), in(connection)));
       assertInstanceOf(SQLException.class, noOutbox.getCause());
       assertFalse(noOutbox.mayHaveTakenEffect());
+      connection.rollback();
       sql.execute(broker.run("outbox", "sql"));
+      connection.commit();
 
-      connection.setAutoCommit(false);
       mail.enqueue(Mail.to("rolled back"), in(connection));
       connection.rollback();
       mail.enqueue(Mail.to("delay"), in(connection).setDelay(Duration.ofDays(366)));

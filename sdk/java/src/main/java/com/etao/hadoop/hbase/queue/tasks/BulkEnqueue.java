@@ -93,6 +93,9 @@ final class BulkEnqueue {
         return;
       }
     }
+    if (job.getTransaction() != null) {
+      SqlOutbox.requireTransaction(job.getTransaction());
+    }
     JobPut put = job.toPut();
     while (!filling.offer(job, put)) {
       sendChunk();
@@ -103,12 +106,8 @@ final class BulkEnqueue {
   }
 
   private static boolean goesAlone(Job job, boolean isFromCollection) {
-    if (!isFromCollection) {
-      // The iterable may commit, cancel or block before it gives the next job.
-      return job.getName() != null || job.getTransaction() != null;
-    }
-    // Outside a transaction, the jobs before one that the database refuses must stay stored.
-    return job.getTransaction() != null && SqlOutbox.isAutoCommitting(job.getTransaction());
+    // Any other iterable may commit, cancel or block before it gives the next job.
+    return !isFromCollection && (job.getName() != null || job.getTransaction() != null);
   }
 
   private void enqueueAlone(Job job) {

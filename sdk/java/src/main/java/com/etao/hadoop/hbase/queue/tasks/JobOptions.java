@@ -106,9 +106,8 @@ public final class JobOptions {
   /**
    * Puts the job into the outbox of this PostgreSQL connection instead of calling a broker, so that it runs only if the caller commits.
    * It excludes a name and a schedule. If the database fails, the cause of the enqueue's error is the {@code SQLException}.
-   * A connection in auto-commit mode commits the job at once, and causes one warning.
    *
-   * <p>The warning has the words {@code not in a transaction}. Turn auto-commit off, or in Spring pass
+   * <p>The enqueue throws {@code IllegalArgumentException} in auto-commit mode. Turn auto-commit off, or in Spring pass
    * {@code DataSourceUtils.getConnection(dataSource)}. The job has no receipt and no id.
    */
   public JobOptions setTransaction(Connection connection) {

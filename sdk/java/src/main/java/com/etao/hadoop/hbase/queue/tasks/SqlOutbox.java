@@ -10,7 +10,6 @@ import java.sql.Types;
 import java.util.List;
 import java.util.Map;
 import java.util.StringJoiner;
-import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Puts jobs into the outbox of the application's PostgreSQL database. */
 final class SqlOutbox {
@@ -25,7 +24,6 @@ final class SqlOutbox {
   private static final String CONNECTION_STATE_CLASS = "08";
 
   private final String queue;
-  private final AtomicBoolean hasWarned = new AtomicBoolean();
 
   SqlOutbox(String queue) {
     this.queue = queue;
@@ -48,13 +46,9 @@ final class SqlOutbox {
       put.execute();
     } catch (SQLException error) {
       String state = error.getSQLState();
-      // In auto-commit mode, the row may have been committed before the connection failed.
+      // Behind a wrapper that hides auto-commit, the row may have been committed before the connection failed.
       boolean mayBeStored = state == null || state.startsWith(CONNECTION_STATE_CLASS);
       throw JobSender.databaseError(INVALID_MESSAGE_STATE.equals(state) ? Code.INVALID : Code.FAILED, error, mayBeStored);
-    }
-    if (isAutoCommitting(connection) && hasWarned.compareAndSet(false, true)) {
-      WorkerLog.warn(Tasks.class, "a job for queue " + queue + " was given a connection that is not in a transaction,"
-          + " so a rollback will not remove it. Pass the connection of your transaction, with auto-commit off");
     }
   }
 
@@ -66,7 +60,13 @@ final class SqlOutbox {
     return String.format(PUT_MANY, rows);
   }
 
-  static boolean isAutoCommitting(Connection connection) {
+  /** Refuses a connection on which a rollback could not undo the job. */
+  static void requireTransaction(Connection connection) {
+    Limits.require(!isAutoCommitting(connection), "the connection is not in a transaction, so a rollback could not undo the job."
+        + " Pass the connection of your transaction, with auto-commit off");
+  }
+
+  private static boolean isAutoCommitting(Connection connection) {
     try {
       return connection.getAutoCommit();
     } catch (SQLException | RuntimeException unknown) {

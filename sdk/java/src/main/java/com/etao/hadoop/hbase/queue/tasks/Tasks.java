@@ -192,6 +192,7 @@ public final class Tasks implements Closeable {
     if (current != null) {
       current.enqueue(job);
     } else if (job.getTransaction() != null) {
+      SqlOutbox.requireTransaction(job.getTransaction());
       outbox.put(Collections.singletonList(job));
     } else {
       job.setReceipt(queue.sender().send(job.toPut()));
