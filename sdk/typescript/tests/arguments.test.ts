@@ -20,6 +20,24 @@ test("values that JSON would change are refused", async () => {
   assert.deepEqual(await echo.call({ value: { id: 1, save: () => 1 } }), { id: 1 });
 });
 
+test("dates arrive as dates, and strings as strings", async () => {
+  const echo = new Tasks("jobs").task("echo", ({ value }: { value: unknown }) => value);
+  const at = new Date(0);
+  const shared = { at };
+  const values = [at, new Date(8.64e15), [at.toJSON(), at, null], { a: shared, b: [[shared], { "": at }], at: at.toJSON() }];
+  for (const value of values) assert.deepEqual(await echo.call({ value }), value);
+  assert.deepEqual(await echo.call({ value: { toJSON: () => ({ inner: at }) } }), { inner: at });
+});
+
+test("the order of dates does not change an idempotent job", async () => {
+  const tasks = new Tasks("jobs");
+  const book = tasks.declare<{ from: Date; to: Date }>("book");
+  const [from, to] = [new Date(0), new Date(1)];
+  tasks.record();
+  await book.enqueue({ from, to }, { idempotencyKey: "k" });
+  assert.equal((await book.enqueue({ to, from }, { idempotencyKey: "k" })).duplicate, true);
+});
+
 test("a direct call passes through JSON and parse", async () => {
   const parse = (value: unknown): { at: unknown } => ({ at: [(value as { at: unknown }).at] });
   const remind = new Tasks("jobs").task("remind", ({ at }) => at, { parse });

@@ -54,6 +54,24 @@ test("a job passes the backlog of another task", async (t) => {
   assert.ok(started.indexOf("reset") < 50, `${started.indexOf("reset")} jobs went first`);
 });
 
+test("a worker gets the dates of each job", async (t) => {
+  const client = (await Broker.start(t)).client();
+  const tasks = define(t, { client, partitions: 1 });
+  const got: Record<string, unknown> = {};
+  const remind = tasks.task("remind", ({ id, at }: { id: string; at: unknown }) => void (got[id] = at));
+  const at = new Date(0);
+  // These are the stored forms, which later releases must read too.
+  const headers = { "typescript-dates": '[["at"],["missing","at"],["id"]]' };
+  await remind.enqueue({ id: "plain", at });
+  await remind.enqueue({ id: "named", at }, { name: "n", delayMs: 1 });
+  await tasks.enqueueMany([remind.job({ id: "bulk", at })]);
+  await remind.enqueue({ id: "copied", at: at.toJSON() }, { headers });
+  await client.queue("jobs").put("remind", '{"id":"stored","at":"1970-01-01T00:00:00.000Z"}', { headers });
+  await work(tasks);
+  await until("the jobs", () => Object.keys(got).length === 5);
+  assert.deepEqual(got, { plain: at, named: at, bulk: at, copied: at.toJSON(), stored: at });
+});
+
 test("the hook sees the failure of parse", async (t) => {
   const seen: string[] = [];
   const logger = new Lines();

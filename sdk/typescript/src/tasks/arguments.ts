@@ -2,20 +2,29 @@
 
 import { types } from "node:util";
 import { Reject } from "../errors";
+import { DateFinder } from "./dates";
 import { guardInexactValues } from "./inexact";
 
 /** JSON leaves out the content of these objects, or changes its shape, whichever properties they also have. */
 const OPAQUE_TYPES = [types.isMap, types.isSet, types.isPromise, types.isNativeError, types.isRegExp, types.isArrayBufferView];
 
+export interface EncodedArguments {
+  readonly json: string;
+  /** The header that says which of its strings are dates. */
+  readonly dates: string | undefined;
+}
+
 /** `isLossy` is the option `lossyArguments`. */
-export function encodeArguments(task: string, args: unknown, isLossy = false): string {
+export function encodeArguments(task: string, args: unknown, isLossy = false): EncodedArguments {
+  const dates = new DateFinder();
   const text = JSON.stringify(args ?? {}, function (this: Record<string, unknown>, name, value: unknown) {
     const problem = isLossy && !isAlwaysChecked(value) ? undefined : problemOf(this, name, value);
     if (problem) throw new TypeError(`the arguments of task ${task} are not JSON: ${name ? JSON.stringify(name) : "it"} is ${problem}`);
+    dates.visit(this, name, value);
     return value;
   }) as string | undefined;
   if (!text?.startsWith("{")) throw new TypeError(`the arguments of task ${task} must be an object`);
-  return text;
+  return { json: text, dates: dates.header };
 }
 
 function isAlwaysChecked(value: unknown): boolean {

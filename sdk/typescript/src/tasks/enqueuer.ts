@@ -10,6 +10,7 @@ import type { CallOptions } from "../net/link";
 import { checkOptions } from "../options";
 import { Pending } from "../pending";
 import type { Receipt } from "../put";
+import type { EncodedArguments } from "./arguments";
 import { Many } from "./many";
 import { putInOutbox } from "./outbox";
 import { errorOf, Outgoing } from "./outgoing";
@@ -30,9 +31,9 @@ export class QueueJob implements Job {
   readonly args: unknown;
   readonly options: JobOptions;
   readonly #queue: string;
-  readonly #value: string;
+  readonly #value: EncodedArguments;
 
-  constructor(queue: string, task: string, args: unknown, value: string, options: JobOptions) {
+  constructor(queue: string, task: string, args: unknown, value: EncodedArguments, options: JobOptions) {
     this.task = task;
     this.args = args;
     this.options = { ...options };
@@ -63,7 +64,7 @@ export class Enqueuer {
     this.#timeoutMs = checkTimeout(timeoutMs);
   }
 
-  async enqueue(task: string, value: string, options: EnqueueOptions): Promise<Receipt> {
+  async enqueue(task: string, value: EncodedArguments, options: EnqueueOptions): Promise<Receipt> {
     const job = new Outgoing(task, value, { ...checkOptions("enqueue", options) });
     await this.pending.track(this.#store([job], this.#sender, checkTimeout(options.timeoutMs ?? this.#timeoutMs), options.signal));
     if (!job.receipt) throw errorOf(job);

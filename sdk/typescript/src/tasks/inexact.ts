@@ -15,7 +15,7 @@ const REPLACEMENT = "\ufffd";
 const REPLACEMENT_BYTES = Buffer.from(REPLACEMENT).toString("latin1");
 const NOT_UTF8 = "the value is not a JSON object: it is not valid UTF-8";
 
-type Tree = Record<string, unknown>;
+export type Tree = Record<string, unknown>;
 
 /** `text` is decoded from `bytes`, and `args` is parsed from `text`. */
 export function guardInexactValues(args: object, bytes: Buffer, text: string): void {
@@ -70,6 +70,6 @@ function rejectOnRead(holder: Tree, name: string, problem: string): void {
   });
 }
 
-function isTree(value: unknown): value is Tree {
+export function isTree(value: unknown): value is Tree {
   return typeof value === "object" && value !== null;
 }

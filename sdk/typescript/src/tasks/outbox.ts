@@ -39,11 +39,11 @@ function isOutsideTransaction(handle: Transaction & { idleCount?: unknown; getTr
 }
 
 /** Throws for what PostgreSQL cannot store as text, since its own error would abort the transaction. */
-export function outboxParameters({ task, value, key, options }: Outgoing): (string | null)[] {
-  const headers = dataEntries(options.headers ?? {}).map(([name, each]) => [textOf(name), textOf(each)]);
+export function outboxParameters({ task, value, key, headers, options }: Outgoing): (string | null)[] {
+  const texts = dataEntries(headers ?? {}).map(([name, each]) => [textOf(name), textOf(each)]);
   const { delayMs, deliverAtMs } = dueTime(options);
   const times = [delayMs, deliverAtMs].map((ms) => (ms ? String(ms) : null));
-  return [task, value, textOf(key), JSON.stringify(Object.fromEntries(headers)), ...times];
+  return [task, value, textOf(key), JSON.stringify(Object.fromEntries(texts)), ...times];
 }
 
 function textOf(data: Data): string {

@@ -8,7 +8,8 @@ import * as F from "../fields";
 import { type Data, encodeMessage } from "../message";
 import { checkSize, dueTime, encodeNaming, type Receipt } from "../put";
 import type { Writer } from "../wire/writer";
-import { sortProperties } from "./arguments";
+import { type EncodedArguments, sortProperties } from "./arguments";
+import { withDates } from "./dates";
 import { outboxParameters } from "./outbox";
 import { randomId } from "./random";
 import type { JobOptions } from "./task";
@@ -49,6 +50,7 @@ export class Outgoing {
   readonly task: string;
   readonly value: string;
   readonly options: JobOptions;
+  readonly headers: JobOptions["headers"];
   readonly due: ReturnType<typeof dueTime>;
   readonly naming: Naming | undefined;
   readonly way: Way;
@@ -66,11 +68,12 @@ export class Outgoing {
   maybeStored = false;
 
   /** Throws if the job is invalid. */
-  constructor(task: string, value: string, options: JobOptions) {
+  constructor(task: string, { json, dates }: EncodedArguments, options: JobOptions) {
     const { idempotencyKey } = options;
     this.task = task;
-    this.value = idempotencyKey === undefined ? value : sortProperties(value);
+    this.value = idempotencyKey === undefined ? json : sortProperties(json);
     this.options = options;
+    this.headers = withDates(options.headers, dates);
     checkCombination(options);
     this.due = dueTime(options);
     const encoded = encodeNaming(options);
@@ -80,7 +83,7 @@ export class Outgoing {
     this.key = key || inventKey(idempotencyKey);
     this.isMovable = !key && idempotencyKey === undefined;
     if (key && (this.way === "numbered" || this.way === "idempotent")) this.orderKey = textOf(key);
-    this.message = checkSize(encodeMessage(task, this.value, options.headers, this.naming ? undefined : this.key));
+    this.message = checkSize(encodeMessage(task, this.value, this.headers, this.naming ? undefined : this.key));
     if (this.way === "outbox") outboxParameters(this);
   }
 

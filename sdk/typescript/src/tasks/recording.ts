@@ -116,10 +116,10 @@ export class Recorder {
 }
 
 /** What a repeat must have in common with the original. */
-function contentOf({ task, value, due, options }: Outgoing): string {
+function contentOf({ task, value, due, headers }: Outgoing): string {
   const { delayMs = 0, deliverAtMs = 0 } = due;
-  const headers = dataEntries(options.headers ?? {})
+  const compared = dataEntries(headers ?? {})
     .filter(([name]) => !TRACING_HEADERS.has(name.toLowerCase()) && !TRACING_PREFIX.test(name))
     .map(([name, each]) => `${name} ${Buffer.from(each).toString("hex")}`);
-  return JSON.stringify([task, value, delayMs, deliverAtMs, headers.sort()]);
+  return JSON.stringify([task, value, delayMs, deliverAtMs, compared.sort()]);
 }

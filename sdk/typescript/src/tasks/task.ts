@@ -37,7 +37,7 @@ export interface TaskOptions<Args> {
   slots?: number | undefined;
   /**
    * Checks a job's JSON object before the handler gets it, for example with a Zod schema. If it throws, the attempt fails.
-   * Without it, nothing checks the arguments at run time.
+   * It gets each `Date` as a string. Without it, nothing checks the arguments at run time.
    */
   parse?: ((value: unknown) => Args) | undefined;
 }
@@ -89,8 +89,8 @@ export interface DeclaredTask<Args> {
    * The undelayed jobs of a key are stored in the order of the calls, even if you do not await each. The exception is two jobs that both
    * have an `idempotencyKey`: if the first has to be retried, the second can overtake it.
    *
-   * The arguments must be an object, and reach the handler through JSON. A value with a `toJSON` method arrives as the result of that, so a
-   * `Date` becomes a string. A class instance arrives as a plain object, and methods and `undefined` properties are left out. With an
+   * The arguments must be an object, and reach the handler through JSON. A `Date` arrives as a `Date`, and any other value with a `toJSON`
+   * method as the result of that. A class instance arrives as a plain object, and methods and `undefined` properties are left out. With an
    * `idempotencyKey`, the properties are sorted by name.
    *
    * The call rejects with a `TypeError` for other values that JSON would change: `NaN`, infinities, a `bigint`, `undefined` in an array,

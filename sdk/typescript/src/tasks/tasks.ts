@@ -16,7 +16,8 @@ import type { WorkerState } from "../worker/mail";
 import type { WorkerOptions } from "../worker/subscription";
 import { type TaskLink, TASKS } from "../worker/tasks";
 import type { Worker } from "../worker/worker";
-import { decodeArguments, encodeArguments } from "./arguments";
+import { decodeArguments, encodeArguments, type EncodedArguments } from "./arguments";
+import { restoreDates, withDates } from "./dates";
 import { Enqueuer, QueueJob } from "./enqueuer";
 import { type Definition, listener } from "./listener";
 import { policyOf } from "./policy";
@@ -96,21 +97,22 @@ export class Tasks {
   ): Task<Args, Result> {
     const given: TaskOptions<Args> & ScheduleOptions = options ?? {};
     checkOptions("task", given);
-    const { parse = (value: unknown) => value as Args, cron, timeZone, everyMs } = given;
+    const { parse, cron, timeZone, everyMs } = given;
     const schedule = (cron ?? timeZone ?? everyMs) === undefined ? undefined : { cron, timeZone, everyMs };
     // An invalid name or schedule fails here, and not when the worker starts.
     encodePut("", name, "", schedule ? { ...schedule, name } : {});
     const policy = policyOf(name, given);
     if (typeof handler !== "function") throw new TypeError("the handler must be a function");
     const declared = this.declare<Args>(name);
-    this.#definitions.set(name, { policy, schedule, run: (args, context) => handler(parse(args), context) });
+    const convert = (json: object, { message }: TaskContext) => (parse ? parse(json) : (restoreDates(json, message) as Args));
+    this.#definitions.set(name, { policy, schedule, run: (args, context) => handler(convert(args, context), context) });
     this.#link?.add?.(policy);
     return {
       ...declared,
       call: async (args, context): Promise<Awaited<Result>> => {
         const { lossyArguments } = this.#options;
         const direct = directContext(name, encodeArguments(name, args, lossyArguments));
-        return await handler(parse(decodeArguments(direct.message.value, lossyArguments)), { ...direct, ...context });
+        return await handler(convert(decodeArguments(direct.message.value, lossyArguments), direct), { ...direct, ...context });
       },
     };
   }
@@ -291,7 +293,7 @@ export class Tasks {
 }
 
 /** The context of a direct call: a message at its first attempt, and signals that are never aborted. */
-function directContext(task: string, value: string): TaskContext {
-  const message = new ReceivedMessage(decode(encodeMessage(task, value, undefined)), 0, 1);
+function directContext(task: string, { json, dates }: EncodedArguments): TaskContext {
+  const message = new ReceivedMessage(decode(encodeMessage(task, json, withDates(undefined, dates))), 0, 1);
   return { message, signal: new AbortController().signal, stopping: new AbortController().signal };
 }
