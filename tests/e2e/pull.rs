@@ -471,6 +471,21 @@ fn a_push_subscriber_cannot_be_pulled_from() {
 }
 
 #[test]
+fn a_pull_cannot_finish_the_jobs_of_workers() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    let ids = broker.put("q", 0, &["a", "b"]);
+    for name in ["tasks", "celery"] {
+        add(&broker, name, "earliest", &[]);
+        let polled = broker.run(&["poll", "q", "--name", name]);
+        assert!(polled.err.contains("only workers can finish"), "{}", polled.err);
+        let refused = refusal(broker.gateway().commit("q".into(), name.into(), 0, ids[1].into()));
+        assert_eq!(refused.code, TErrorCode::WRONG_STATE);
+        assert_eq!(broker.subscription("q", name).lag(), 2);
+    }
+}
+
+#[test]
 fn a_seek_back_wakes_a_waiting_fetch_and_voids_an_earlier_one() {
     let broker = Broker::start();
     broker.create("q", 1);

@@ -35,7 +35,7 @@ use crate::partition::number_after;
 use crate::partition::{Fill, MessageScanner, TopicFilter};
 use crate::peer::Access;
 use crate::refusal::Refusal;
-use crate::subscription::{PullCursor, Subscription, SubscriptionState, SubscriptionWorker};
+use crate::subscription::{PullCursor, Subscription, SubscriptionState, SubscriptionWorker, is_for_workers};
 use crate::wire::{read_id, to_i64, wire_id};
 
 const MAX_MESSAGES: u32 = 100_000;
@@ -175,6 +175,7 @@ impl Reader {
         next: MessageId,
         committed: MessageId,
     ) -> Result<bool, Refusal> {
+        check_may_commit(queue, subscriber)?;
         let id = queue.checkpoint_at(partition, &Position::Id(next))?;
         for _ in 0..COMMIT_ATTEMPTS {
             let worker = self.worker(queue, subscriber, partition).await?;
@@ -337,6 +338,17 @@ impl Reader {
             Refusal::offline(format!("the checkpoint of {who} in partition {partition} is unusable: see the status"))
         })
     }
+}
+
+/// A commit for the subscriber of workers would mark jobs as succeeded that have never run.
+fn check_may_commit(queue: &Queue, subscriber: &[u8]) -> Result<(), Refusal> {
+    let name = String::from_utf8_lossy(subscriber);
+    if !is_for_workers(&name, &[]) {
+        return Ok(());
+    }
+    let problem = format!("nothing is committed: only workers can finish the jobs of subscriber {name} of queue {}", queue.name);
+    let advice = "use `hqueue jobs` to look at them, `hqueue cancel` to drop them, or another name to consume the queue";
+    Err(Refusal::new(TErrorCode::WRONG_STATE, format!("{problem}; {advice}")))
 }
 
 /// The first id of a fetch. `committed` is the subscriber's committed position, if the fetch follows it.
