@@ -73,6 +73,16 @@ def test_sqlalchemy(shop, driver):
     assert shop.committed() == ["commit", AWKWARD, 2] * 4
 
 
+def test_a_listener_of_sqlalchemy_may_begin_the_transaction(shop):
+    engine = shop.engine(create_engine, "psycopg", isolation_level="AUTOCOMMIT")
+    event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN"))
+    with engine.connect() as connection:
+        for end in (connection.rollback, connection.commit):
+            shop.note.using(transaction=connection).enqueue(end.__name__)
+            end()
+    assert shop.committed() == ["commit"]
+
+
 @pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
 def test_async_sqlalchemy(shop, driver):
     async def main():

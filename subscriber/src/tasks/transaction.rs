@@ -48,7 +48,7 @@ impl Tasks {
     ///
     /// A pool or a plain connection would commit the job at once. So this fails with [`Error::Invalid`] if the closure directly returns
     /// the future of a `tokio_postgres::Client`, or that of a query on a `sqlx::Pool`. The SDK cannot see into an `async` block, so use
-    /// one for a `Client` on which you have run `BEGIN` yourself.
+    /// one for a `Client` that is inside a transaction, as after a manual `BEGIN`.
     pub async fn enqueue_in<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         job: NewJob,
@@ -67,8 +67,8 @@ impl Tasks {
 
     /// Returns the statements that enqueue many jobs, with their parameters. Run them in order, in your transaction.
     ///
-    /// Each has about 1,000 jobs or 1 MiB. The rules of [`enqueue_in`](Self::enqueue_in) apply. A recording lists the jobs, and
-    /// returns no statement.
+    /// Each has about 1,000 jobs or 1 MiB. The jobs have the same limits as in [`enqueue_in`](Self::enqueue_in). A recording lists
+    /// the jobs, and returns no statement.
     pub fn outbox_statements(&self, jobs: impl IntoIterator<Item = NewJob>) -> Result<Vec<Statement>, Error> {
         let mut statements = Vec::new();
         for (chunk, rows) in chunks_of(jobs)? {

@@ -36,6 +36,9 @@ def put(transaction: Any, rows: Sequence[Row]) -> Receipt:
     if _is_instance(transaction, "sqlalchemy.engine", "Connection"):
         # SQLAlchemy begins its transaction only for a statement that goes through it.
         if getattr(transaction.connection.dbapi_connection, "autocommit", None) is True:
+            if not transaction.in_transaction():
+                # The statement would do this too. An application's listener of the event `begin` may open the transaction.
+                transaction.begin()
             _require_transaction(transaction.connection.driver_connection)
         named = {f"p{index}": value for index, value in enumerate(values)}
         transaction.execute(sys.modules["sqlalchemy"].text(statement % tuple(f"(:{name})" for name in named)), named).close()
@@ -87,6 +90,8 @@ def _commits_at_once(connection: Any) -> bool:
         return True
     if _is_instance(connection, "asyncpg", "Connection"):
         return not connection.is_in_transaction()
+    # aiopg is always in auto-commit, and has psycopg2's connection in `raw`.
+    connection = getattr(connection, "raw", connection)
     status = getattr(getattr(connection, "info", None), "transaction_status", _IDLE)
     return getattr(connection, "autocommit", None) is True and status == _IDLE
 
