@@ -309,7 +309,9 @@ struct TDelayedPut {
   13: optional i32 matching,
   /** For a schedule: the job id of its latest occurrence, and when that was released. Absent if it has not run, or that is not known. */
   14: optional string lastJobID,
-  15: optional i64 lastRunAtMs
+  15: optional i64 lastRunAtMs,
+  /** For a schedule that the workers' code no longer declares: since when it has not been released. */
+  16: optional i64 suspendedAtMs
 }
 
 /** A push that a worker received from a former owner or on a former stream, and whose result that broker may not have. */
@@ -360,6 +362,14 @@ struct TTask {
   6: optional i64 expiresMs,
   /** An occurrence of a schedule is skipped if a later one is waiting. */
   7: optional bool skipsMissed
+}
+
+/** A schedule that a worker's code declares for one of its tasks. */
+struct TDeclaredSchedule {
+  1: binary topic,
+  2: string name,
+  /** Empty means none. */
+  3: Text key
 }
 
 /** Registers an endpoint through a broker, for subscribers without a ZooKeeper client. */
@@ -428,7 +438,9 @@ struct TRegistration {
    * A worker's number of slots, if it is above 256. The limit is 10,000. `connections` is then 256.
    * Requires workerID.
    */
-  21: optional i32 slots
+  21: optional i32 slots,
+  /** The schedules that the worker's code declares, which may be none. Absent: the worker does not say. Requires tasks. */
+  22: optional list<TDeclaredSchedule> schedules
 }
 
 struct TRegistered {
@@ -800,7 +812,9 @@ struct TQueueSpec {
   /** How messages are stored: none or zstd. Absent: none, unless the configuration has hbase.hqueue.compression. */
   10: optional string compression,
   /** jobs: a task layer creates it, so it is a problem if it has messages and no subscriber. Other values are ignored. */
-  11: optional string purpose
+  11: optional string purpose,
+  /** Nobody has chosen ttlSeconds: it is the client's default. Absent: false. */
+  12: optional bool ttlIsDefault
 }
 
 struct TQueueDescription {
@@ -1515,6 +1529,11 @@ struct TInterrupted {
 service HQueueAdminService {
   /** Returns when every partition has an owner; the list says which parts of the configuration have no effect here. */
   list<string> createQueue(1: TQueueSpec spec) throws (1: HQueueError error),
+  /**
+   * States what an application's code says about a queue. A missing queue is created, which needs the grant admin. An existing one gets
+   * the TTL and the deduplication window, unless they are shorter or an operator has set them. Returns warnings for the caller's log.
+   */
+  list<string> declareQueue(1: TQueueSpec spec) throws (1: HQueueError error),
   list<TQueueDescription> listQueues() throws (1: HQueueError error),
   TQueueDescription describeQueue(1: Text queueName) throws (1: HQueueError error),
   /** Rejects puts and suspends delivery. Scans still work. */

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hqueue_protocol::generated::{
     TPartitionStatus, TQueueChanges, TQueueDescription, TQueueSpec, TQueueStatus, TSubscriptionStatus,
 };
+use hqueue_protocol::limits::DEFAULT_TTL_SECONDS;
 use serde::{Deserialize, Serialize};
 
 use crate::options;
@@ -279,7 +280,8 @@ impl From<NewQueue> for TQueueSpec {
         Self {
             name: Some(queue.name.into_bytes()),
             partitions: Some(queue.partitions.unwrap_or(4)),
-            ttl_seconds: Some(queue.ttl_seconds.or(queue.ttl).unwrap_or(604_800)),
+            ttl_seconds: Some(queue.ttl_seconds.or(queue.ttl).unwrap_or(DEFAULT_TTL_SECONDS)),
+            ttl_is_default: Some(queue.ttl_seconds.or(queue.ttl).is_none()),
             configuration: queue.configuration,
             max_bytes: queue.max_bytes,
             when_full: queue.when_full,

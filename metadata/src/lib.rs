@@ -46,7 +46,9 @@ pub use option_table::{OPTION_NAMES, OPTIONS, OptionError, OptionSpec};
 pub use options::{OnPoison, Ordering, ProtocolChoice, TransportChoice};
 pub use passed::{FormerTopics, PassedMessages};
 pub use progress::{Discards, KeyBacklog, Progress, Replayed, StoredEpoch};
-pub use queue::{FormerPartitions, FormerTtl, FullPolicy, QueueRecord, QueueState, Retention, check_dedup_window};
+pub use queue::{
+    FormerPartitions, FormerTtl, FullPolicy, Origin, Origins, QueueRecord, QueueState, Retention, check_dedup_window,
+};
 pub use record::{Record, Versioned};
 pub use registration::RegistrationWriter;
 pub use selection::{SelectedRun, Selection};

@@ -51,6 +51,16 @@ impl QueueState {
     }
 }
 
+/// Who has set a value. A later variant outranks an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Origin {
+    Default,
+    /// An application's code.
+    Code,
+    Operator,
+}
+
 /// The payload of a queue's node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueRecord {
@@ -74,6 +84,17 @@ pub struct QueueRecord {
     pub dedup_window_ms: Option<i64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_partitions: Vec<FormerPartitions>,
+    #[serde(flatten, default)]
+    pub origins: Origins,
+}
+
+/// Who has set the values that an application's code can set too. Where it is not stored, it counts as an operator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origins {
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "ttl_set_by")]
+    pub ttl: Option<Origin>,
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "dedup_window_set_by")]
+    pub dedup_window: Option<Origin>,
 }
 
 /// An earlier partition count, and until when idempotency keys that were placed by it may be unexpired. It stays after that time,
@@ -173,6 +194,12 @@ impl QueueRecord {
         let retention = Retention::from_spec(spec)?;
         // Generated Rust code sends 0 for an unset field.
         let dedup_window_ms = spec.dedup_window_ms.filter(|ms| *ms != 0).map(check_dedup_window).transpose()?;
+        let is_for_jobs = spec.purpose.as_deref() == Some(JOBS);
+        let author = if is_for_jobs { Origin::Code } else { Origin::Operator };
+        let origins = Origins {
+            ttl: Some(if spec.ttl_is_default == Some(true) { Origin::Default } else { author }),
+            dedup_window: dedup_window_ms.map(|_| author),
+        };
         let mut record = Self {
             uid: Uuid::new_v4(),
             partitions,
@@ -185,9 +212,10 @@ impl QueueRecord {
             growing_from: None,
             dedup_window_ms,
             former_partitions: Vec::new(),
+            origins,
         };
         record.change_compression(spec.compression.as_deref())?;
-        if spec.purpose.as_deref() == Some(JOBS) {
+        if is_for_jobs {
             record.configuration.insert(PURPOSE_KEY.to_owned(), JOBS.to_owned());
         }
         Ok((name, record))
@@ -196,6 +224,10 @@ impl QueueRecord {
     /// Whether a task layer has created the queue.
     pub fn is_for_jobs(&self) -> bool {
         self.configuration.get(PURPOSE_KEY).is_some_and(|purpose| purpose == JOBS)
+    }
+
+    pub fn ttl_origin(&self) -> Origin {
+        self.origins.ttl.unwrap_or(Origin::Operator)
     }
 
     pub fn compression(&self) -> Compression {
@@ -261,6 +293,7 @@ impl QueueRecord {
             growing_from: None,
             dedup_window_ms: None,
             former_partitions: Vec::new(),
+            origins: Origins::default(),
         }
     }
 }

@@ -46,3 +46,6 @@ pub const PRODUCER_BATCHES: usize = 5;
 
 /// How long a partition remembers a producer's batch, whatever the queue's deduplication window.
 pub const PRODUCER_EXPIRY_MS: i64 = 600_000;
+
+/// The TTL of a queue that is created without one: 7 days.
+pub const DEFAULT_TTL_SECONDS: i64 = 604_800;

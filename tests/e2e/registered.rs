@@ -33,6 +33,7 @@ pub(crate) fn registration(name: &str, address: &str) -> TRegistration {
         finished: None,
         main_worker_i_d: None,
         slots: None,
+        schedules: None,
         tasks: None,
     }
 }

@@ -170,6 +170,7 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         finished: None,
         main_worker_i_d: None,
         slots: None,
+        schedules: None,
         tasks: None,
     }
 }

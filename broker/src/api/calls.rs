@@ -100,6 +100,7 @@ macro_rules! client_calls {
 
             CreateQueue(a: CreateQueueArgs) -> queues.create
                 => Queue(Admin, name(&a.spec.name)), audit details::new_queue(&a.spec);
+            DeclareQueue(a: DeclareQueueArgs) => AnyGrant(name(&a.spec.name));
             AlterQueue(a: AlterQueueArgs) -> alter.alter => Queue(Admin, &a.queue_name),
                 audit format!("{}{}", details::queue_changes(&a.changes), dry_run(a.dry_run));
             EnableQueue(a: EnableQueueArgs) -> queues.enable => Queue(Admin, &a.queue_name), audit "";

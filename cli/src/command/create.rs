@@ -32,9 +32,10 @@ pub(crate) struct Create {
     partitions: i32,
     /// Keep messages for this long, such as 7d or 1h30m.
     ///
-    /// Older messages are deleted, consumed or not. A plain number means seconds.
-    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = values::ttl)]
-    ttl: i64,
+    /// Older messages are deleted, consumed or not, apart from unfinished jobs. A plain number means seconds. By default, a message
+    /// is kept for 7 days, and until every subscriber has finished it.
+    #[arg(long, value_name = "DURATION", value_parser = values::ttl)]
+    ttl: Option<i64>,
     /// Store a setting of the original HQueue, or any key that starts with "hbase.".
     ///
     /// `describe` shows it, and a queue needs none. Can be repeated.
@@ -102,7 +103,7 @@ impl Create {
         let mut spec = QueueSpec {
             name: self.queue,
             partitions: self.partitions,
-            ttl_seconds: self.ttl,
+            ttl_seconds: self.ttl.unwrap_or_default(),
             max_bytes: self.max_bytes,
             when_full: self.when_full.into(),
             keep_unread: self.keep_unread,

@@ -1873,10 +1873,12 @@ pub struct TDelayedPut {
   /// For a schedule: the job id of its latest occurrence, and when that was released. Absent if it has not run, or that is not known.
   pub last_job_i_d: Option<String>,
   pub last_run_at_ms: Option<i64>,
+  /// For a schedule that the workers' code no longer declares: since when it has not been released.
+  pub suspended_at_ms: Option<i64>,
 }
 
 impl TDelayedPut {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15>(handle: F1, partition_i_d: F2, deliver_at_ms: F3, messages: F4, bytes: F5, topic: F6, name: F7, key: F8, cron: F9, time_zone: F10, every_ms: F11, message: F12, matching: F13, last_job_i_d: F14, last_run_at_ms: F15) -> TDelayedPut where F1: Into<Option<String>>, F2: Into<Option<i16>>, F3: Into<Option<i64>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<String>>, F8: Into<Option<Vec<u8>>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<TMessage>>, F13: Into<Option<i32>>, F14: Into<Option<String>>, F15: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16>(handle: F1, partition_i_d: F2, deliver_at_ms: F3, messages: F4, bytes: F5, topic: F6, name: F7, key: F8, cron: F9, time_zone: F10, every_ms: F11, message: F12, matching: F13, last_job_i_d: F14, last_run_at_ms: F15, suspended_at_ms: F16) -> TDelayedPut where F1: Into<Option<String>>, F2: Into<Option<i16>>, F3: Into<Option<i64>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<String>>, F8: Into<Option<Vec<u8>>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<TMessage>>, F13: Into<Option<i32>>, F14: Into<Option<String>>, F15: Into<Option<i64>>, F16: Into<Option<i64>> {
     TDelayedPut {
       handle: handle.into(),
       partition_i_d: partition_i_d.into(),
@@ -1893,6 +1895,7 @@ impl TDelayedPut {
       matching: matching.into(),
       last_job_i_d: last_job_i_d.into(),
       last_run_at_ms: last_run_at_ms.into(),
+      suspended_at_ms: suspended_at_ms.into(),
     }
   }
 }
@@ -1915,6 +1918,7 @@ impl TSerializable for TDelayedPut {
     let mut f_13: Option<i32> = None;
     let mut f_14: Option<String> = None;
     let mut f_15: Option<i64> = None;
+    let mut f_16: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1982,6 +1986,10 @@ impl TSerializable for TDelayedPut {
           let val = i_prot.read_i64()?;
           f_15 = Some(val);
         },
+        16 => {
+          let val = i_prot.read_i64()?;
+          f_16 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2005,6 +2013,7 @@ impl TSerializable for TDelayedPut {
       matching: f_13,
       last_job_i_d: f_14,
       last_run_at_ms: f_15,
+      suspended_at_ms: f_16,
     };
     Ok(ret)
   }
@@ -2086,6 +2095,11 @@ impl TSerializable for TDelayedPut {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.suspended_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("suspendedAtMs", TType::I64, 16))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2109,6 +2123,7 @@ impl Default for TDelayedPut {
       matching: Some(0),
       last_job_i_d: Some("".to_owned()),
       last_run_at_ms: Some(0),
+      suspended_at_ms: Some(0),
     }
   }
 }
@@ -2591,6 +2606,101 @@ impl Default for TTask {
 }
 
 //
+// TDeclaredSchedule
+//
+
+/// A schedule that a worker's code declares for one of its tasks.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TDeclaredSchedule {
+  pub topic: Option<Vec<u8>>,
+  pub name: Option<String>,
+  /// Empty means none.
+  pub key: Option<Text>,
+}
+
+impl TDeclaredSchedule {
+  pub fn new<F1, F2, F3>(topic: F1, name: F2, key: F3) -> TDeclaredSchedule where F1: Into<Option<Vec<u8>>>, F2: Into<Option<String>>, F3: Into<Option<Text>> {
+    TDeclaredSchedule {
+      topic: topic.into(),
+      name: name.into(),
+      key: key.into(),
+    }
+  }
+}
+
+impl TSerializable for TDeclaredSchedule {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TDeclaredSchedule> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<u8>> = Some(Vec::new());
+    let mut f_2: Option<String> = Some("".to_owned());
+    let mut f_3: Option<Text> = Some(Vec::new());
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TDeclaredSchedule {
+      topic: f_1,
+      name: f_2,
+      key: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TDeclaredSchedule");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.topic {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 1))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.name {
+      o_prot.write_field_begin(&TFieldIdentifier::new("name", TType::String, 2))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.key {
+      o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 3))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TDeclaredSchedule {
+  fn default() -> Self {
+    TDeclaredSchedule{
+      topic: Some(Vec::new()),
+      name: Some("".to_owned()),
+      key: Some(Vec::new()),
+    }
+  }
+}
+
+//
 // TRegistration
 //
 
@@ -2646,10 +2756,12 @@ pub struct TRegistration {
   /// A worker's number of slots, if it is above 256. The limit is 10,000. `connections` is then 256.
   /// Requires workerID.
   pub slots: Option<i32>,
+  /// The schedules that the worker's code declares, which may be none. Absent: the worker does not say. Requires tasks.
+  pub schedules: Option<Vec<TDeclaredSchedule>>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18, finished: F19, main_worker_i_d: F20, slots: F21) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>>, F19: Into<Option<Vec<TFinishedJobs>>>, F20: Into<Option<String>>, F21: Into<Option<i32>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18, finished: F19, main_worker_i_d: F20, slots: F21, schedules: F22) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>>, F19: Into<Option<Vec<TFinishedJobs>>>, F20: Into<Option<String>>, F21: Into<Option<i32>>, F22: Into<Option<Vec<TDeclaredSchedule>>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -2672,6 +2784,7 @@ impl TRegistration {
       finished: finished.into(),
       main_worker_i_d: main_worker_i_d.into(),
       slots: slots.into(),
+      schedules: schedules.into(),
     }
   }
 }
@@ -2700,6 +2813,7 @@ impl TSerializable for TRegistration {
     let mut f_19: Option<Vec<TFinishedJobs>> = None;
     let mut f_20: Option<String> = None;
     let mut f_21: Option<i32> = None;
+    let mut f_22: Option<Vec<TDeclaredSchedule>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2835,6 +2949,16 @@ impl TSerializable for TRegistration {
           let val = i_prot.read_i32()?;
           f_21 = Some(val);
         },
+        22 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TDeclaredSchedule> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_19 = TDeclaredSchedule::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_19);
+          }
+          i_prot.read_list_end()?;
+          f_22 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2864,6 +2988,7 @@ impl TSerializable for TRegistration {
       finished: f_19,
       main_worker_i_d: f_20,
       slots: f_21,
+      schedules: f_22,
     };
     Ok(ret)
   }
@@ -3005,6 +3130,15 @@ impl TSerializable for TRegistration {
       o_prot.write_i32(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.schedules {
+      o_prot.write_field_begin(&TFieldIdentifier::new("schedules", TType::List, 22))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3034,6 +3168,7 @@ impl Default for TRegistration {
       finished: Some(Vec::new()),
       main_worker_i_d: Some("".to_owned()),
       slots: Some(0),
+      schedules: Some(Vec::new()),
     }
   }
 }
@@ -3095,8 +3230,8 @@ impl TSerializable for TRegistered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_19 = i_prot.read_string()?;
-            val.push(list_elem_19);
+            let list_elem_20 = i_prot.read_string()?;
+            val.push(list_elem_20);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -3204,8 +3339,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_20 = i_prot.read_bytes()?;
-            val.push(list_elem_20);
+            let list_elem_21 = i_prot.read_bytes()?;
+            val.push(list_elem_21);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3214,8 +3349,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_21 = i_prot.read_i16()?;
-            val.push(list_elem_21);
+            let list_elem_22 = i_prot.read_i16()?;
+            val.push(list_elem_22);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3228,8 +3363,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_22 = i_prot.read_string()?;
-            val.push(list_elem_22);
+            let list_elem_23 = i_prot.read_string()?;
+            val.push(list_elem_23);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -3467,8 +3602,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_23 = i_prot.read_string()?;
-            val.push(list_elem_23);
+            let list_elem_24 = i_prot.read_string()?;
+            val.push(list_elem_24);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3485,8 +3620,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_24 = i_prot.read_string()?;
-            val.push(list_elem_24);
+            let list_elem_25 = i_prot.read_string()?;
+            val.push(list_elem_25);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -3689,8 +3824,8 @@ impl TSerializable for TPush {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_25 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_25);
+            let list_elem_26 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_26);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -4143,8 +4278,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPush> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_26 = TPush::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_26);
+            let list_elem_27 = TPush::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_27);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4153,8 +4288,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_27 = i_prot.read_i64()?;
-            val.push(list_elem_27);
+            let list_elem_28 = i_prot.read_i64()?;
+            val.push(list_elem_28);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -4163,8 +4298,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_28 = i_prot.read_string()?;
-            val.push(list_elem_28);
+            let list_elem_29 = i_prot.read_string()?;
+            val.push(list_elem_29);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -4181,8 +4316,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_29 = i_prot.read_i64()?;
-            val.push(list_elem_29);
+            let list_elem_30 = i_prot.read_i64()?;
+            val.push(list_elem_30);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -4191,8 +4326,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSkippedJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_30 = TSkippedJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_30);
+            let list_elem_31 = TSkippedJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_31);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -4342,8 +4477,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPushResult> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_31 = TPushResult::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_31);
+            let list_elem_32 = TPushResult::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_32);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4356,8 +4491,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TRunningJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_32 = TRunningJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_32);
+            let list_elem_33 = TRunningJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_33);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -4370,8 +4505,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TFinishedJobs> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_33 = TFinishedJobs::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_33);
+            let list_elem_34 = TFinishedJobs::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_34);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -4535,8 +4670,8 @@ impl TSerializable for TFetch {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_34 = i_prot.read_bytes()?;
-            val.push(list_elem_34);
+            let list_elem_35 = i_prot.read_bytes()?;
+            val.push(list_elem_35);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -4711,8 +4846,8 @@ impl TSerializable for TFetched {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_35 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_35);
+            let list_elem_36 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_36);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4941,10 +5076,12 @@ pub struct TQueueSpec {
   pub compression: Option<String>,
   /// jobs: a task layer creates it, so it is a problem if it has messages and no subscriber. Other values are ignored.
   pub purpose: Option<String>,
+  /// Nobody has chosen ttlSeconds: it is the client's default. Absent: false.
+  pub ttl_is_default: Option<bool>,
 }
 
 impl TQueueSpec {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7, adopt: F8, dedup_window_ms: F9, compression: F10, purpose: F11) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>>, F8: Into<Option<bool>>, F9: Into<Option<i64>>, F10: Into<Option<String>>, F11: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7, adopt: F8, dedup_window_ms: F9, compression: F10, purpose: F11, ttl_is_default: F12) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>>, F8: Into<Option<bool>>, F9: Into<Option<i64>>, F10: Into<Option<String>>, F11: Into<Option<String>>, F12: Into<Option<bool>> {
     TQueueSpec {
       name: name.into(),
       partitions: partitions.into(),
@@ -4957,6 +5094,7 @@ impl TQueueSpec {
       dedup_window_ms: dedup_window_ms.into(),
       compression: compression.into(),
       purpose: purpose.into(),
+      ttl_is_default: ttl_is_default.into(),
     }
   }
 }
@@ -4975,6 +5113,7 @@ impl TSerializable for TQueueSpec {
     let mut f_9: Option<i64> = None;
     let mut f_10: Option<String> = None;
     let mut f_11: Option<String> = None;
+    let mut f_12: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -4998,9 +5137,9 @@ impl TSerializable for TQueueSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_36 = i_prot.read_string()?;
-            let map_val_37 = i_prot.read_string()?;
-            val.insert(map_key_36, map_val_37);
+            let map_key_37 = i_prot.read_string()?;
+            let map_val_38 = i_prot.read_string()?;
+            val.insert(map_key_37, map_val_38);
           }
           i_prot.read_map_end()?;
           f_4 = Some(val);
@@ -5033,6 +5172,10 @@ impl TSerializable for TQueueSpec {
           let val = i_prot.read_string()?;
           f_11 = Some(val);
         },
+        12 => {
+          let val = i_prot.read_bool()?;
+          f_12 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5052,6 +5195,7 @@ impl TSerializable for TQueueSpec {
       dedup_window_ms: f_9,
       compression: f_10,
       purpose: f_11,
+      ttl_is_default: f_12,
     };
     Ok(ret)
   }
@@ -5118,6 +5262,11 @@ impl TSerializable for TQueueSpec {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.ttl_is_default {
+      o_prot.write_field_begin(&TFieldIdentifier::new("ttlIsDefault", TType::Bool, 12))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5137,6 +5286,7 @@ impl Default for TQueueSpec {
       dedup_window_ms: Some(0),
       compression: Some("".to_owned()),
       purpose: Some("".to_owned()),
+      ttl_is_default: Some(false),
     }
   }
 }
@@ -5231,9 +5381,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_38 = i_prot.read_string()?;
-            let map_val_39 = i_prot.read_string()?;
-            val.insert(map_key_38, map_val_39);
+            let map_key_39 = i_prot.read_string()?;
+            let map_val_40 = i_prot.read_string()?;
+            val.insert(map_key_39, map_val_40);
           }
           i_prot.read_map_end()?;
           f_5 = Some(val);
@@ -5246,8 +5396,8 @@ impl TSerializable for TQueueDescription {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_40 = i_prot.read_string()?;
-            val.push(list_elem_40);
+            let list_elem_41 = i_prot.read_string()?;
+            val.push(list_elem_41);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -5268,9 +5418,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_41 = i_prot.read_string()?;
-            let map_val_42 = i_prot.read_string()?;
-            val.insert(map_key_41, map_val_42);
+            let map_key_42 = i_prot.read_string()?;
+            let map_val_43 = i_prot.read_string()?;
+            val.insert(map_key_42, map_val_43);
           }
           i_prot.read_map_end()?;
           f_11 = Some(val);
@@ -5481,8 +5631,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_43 = i_prot.read_string()?;
-            val.push(list_elem_43);
+            let list_elem_44 = i_prot.read_string()?;
+            val.push(list_elem_44);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -5491,8 +5641,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = i_prot.read_bytes()?;
-            val.push(list_elem_44);
+            let list_elem_45 = i_prot.read_bytes()?;
+            val.push(list_elem_45);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -5501,8 +5651,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_45 = i_prot.read_i16()?;
-            val.push(list_elem_45);
+            let list_elem_46 = i_prot.read_i16()?;
+            val.push(list_elem_46);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5515,9 +5665,9 @@ impl TSerializable for TSubscriberSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_46 = i_prot.read_string()?;
-            let map_val_47 = i_prot.read_string()?;
-            val.insert(map_key_46, map_val_47);
+            let map_key_47 = i_prot.read_string()?;
+            let map_val_48 = i_prot.read_string()?;
+            val.insert(map_key_47, map_val_48);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -5526,8 +5676,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = i_prot.read_string()?;
-            val.push(list_elem_48);
+            let list_elem_49 = i_prot.read_string()?;
+            val.push(list_elem_49);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -6169,8 +6319,8 @@ impl TSerializable for TMessageStanding {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCallDetails> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_49 = TCallDetails::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_49);
+            let list_elem_50 = TCallDetails::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_50);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -6423,8 +6573,8 @@ impl TSerializable for TExplanation {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageStanding> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_50 = TMessageStanding::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_50);
+            let list_elem_51 = TMessageStanding::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_51);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -6604,8 +6754,8 @@ impl TSerializable for TAttemptQuery {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = i_prot.read_string()?;
-            val.push(list_elem_51);
+            let list_elem_52 = i_prot.read_string()?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7033,8 +7183,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TAttempt> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = TAttempt::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_52);
+            let list_elem_53 = TAttempt::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7047,8 +7197,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = i_prot.read_string()?;
-            val.push(list_elem_53);
+            let list_elem_54 = i_prot.read_string()?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -7426,8 +7576,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = TJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_54);
+            let list_elem_55 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7436,8 +7586,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = TJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_55);
+            let list_elem_56 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -7454,8 +7604,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = i_prot.read_string()?;
-            val.push(list_elem_56);
+            let list_elem_57 = i_prot.read_string()?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -7464,8 +7614,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = TJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_57);
+            let list_elem_58 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -7959,8 +8109,8 @@ impl TSerializable for TJobPage {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TListedJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = TListedJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_58);
+            let list_elem_59 = TListedJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7973,8 +8123,8 @@ impl TSerializable for TJobPage {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = i_prot.read_string()?;
-            val.push(list_elem_59);
+            let list_elem_60 = i_prot.read_string()?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -8197,8 +8347,8 @@ impl TSerializable for TDelayedPage {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_60);
+            let list_elem_61 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -9013,8 +9163,8 @@ impl TSerializable for TProblem {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = i_prot.read_bytes()?;
-            val.push(list_elem_61);
+            let list_elem_62 = i_prot.read_bytes()?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -9633,8 +9783,8 @@ impl TSerializable for TWorkerStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = i_prot.read_bytes()?;
-            val.push(list_elem_62);
+            let list_elem_63 = i_prot.read_bytes()?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -9893,8 +10043,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = i_prot.read_string()?;
-            val.push(list_elem_63);
+            let list_elem_64 = i_prot.read_string()?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -9903,8 +10053,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = i_prot.read_bytes()?;
-            val.push(list_elem_64);
+            let list_elem_65 = i_prot.read_bytes()?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -9957,8 +10107,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_65);
+            let list_elem_66 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -9967,8 +10117,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = i_prot.read_string()?;
-            val.push(list_elem_66);
+            let list_elem_67 = i_prot.read_string()?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -9977,8 +10127,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = i_prot.read_bytes()?;
-            val.push(list_elem_67);
+            let list_elem_68 = i_prot.read_bytes()?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -9991,9 +10141,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_68 = i_prot.read_string()?;
-            let map_val_69 = i_prot.read_string()?;
-            val.insert(map_key_68, map_val_69);
+            let map_key_69 = i_prot.read_string()?;
+            let map_val_70 = i_prot.read_string()?;
+            val.insert(map_key_69, map_val_70);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -10006,8 +10156,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = i_prot.read_string()?;
-            val.push(list_elem_70);
+            let list_elem_71 = i_prot.read_string()?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -10016,8 +10166,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_71);
+            let list_elem_72 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -10026,8 +10176,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_73 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
@@ -10040,8 +10190,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = i_prot.read_bytes()?;
-            val.push(list_elem_73);
+            let list_elem_74 = i_prot.read_bytes()?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_31 = Some(val);
@@ -10050,8 +10200,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = i_prot.read_i16()?;
-            val.push(list_elem_74);
+            let list_elem_75 = i_prot.read_i16()?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_32 = Some(val);
@@ -10068,8 +10218,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = i_prot.read_bytes()?;
-            val.push(list_elem_75);
+            let list_elem_76 = i_prot.read_bytes()?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_35 = Some(val);
@@ -10078,8 +10228,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_76);
+            let list_elem_77 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_36 = Some(val);
@@ -10092,8 +10242,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TTaskStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = TTaskStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_77);
+            let list_elem_78 = TTaskStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_38 = Some(val);
@@ -10102,8 +10252,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TWorkerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = TWorkerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_78);
+            let list_elem_79 = TWorkerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_39 = Some(val);
@@ -10689,8 +10839,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_79);
+            let list_elem_80 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -10699,8 +10849,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_80);
+            let list_elem_81 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -10709,8 +10859,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = i_prot.read_string()?;
-            val.push(list_elem_81);
+            let list_elem_82 = i_prot.read_string()?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -10727,9 +10877,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_82 = i_prot.read_string()?;
-            let map_val_83 = i_prot.read_i64()?;
-            val.insert(map_key_82, map_val_83);
+            let map_key_83 = i_prot.read_string()?;
+            let map_val_84 = i_prot.read_i64()?;
+            val.insert(map_key_83, map_val_84);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -10738,9 +10888,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_84 = i_prot.read_string()?;
-            let map_val_85 = i_prot.read_i64()?;
-            val.insert(map_key_84, map_val_85);
+            let map_key_85 = i_prot.read_string()?;
+            let map_val_86 = i_prot.read_i64()?;
+            val.insert(map_key_85, map_val_86);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -10753,8 +10903,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_86);
+            let list_elem_87 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_11 = Some(val);
@@ -11156,8 +11306,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_87);
+            let list_elem_88 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -11166,9 +11316,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_88 = i_prot.read_string()?;
-            let map_val_89 = i_prot.read_i64()?;
-            val.insert(map_key_88, map_val_89);
+            let map_key_89 = i_prot.read_string()?;
+            let map_val_90 = i_prot.read_i64()?;
+            val.insert(map_key_89, map_val_90);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -11530,8 +11680,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_90);
+            let list_elem_91 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11540,8 +11690,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_91);
+            let list_elem_92 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11554,8 +11704,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = i_prot.read_string()?;
-            val.push(list_elem_92);
+            let list_elem_93 = i_prot.read_string()?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -11568,15 +11718,15 @@ impl TSerializable for TClusterStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_93 = i_prot.read_string()?;
+            let map_key_94 = i_prot.read_string()?;
             let list_ident = i_prot.read_list_begin()?;
-            let mut map_val_94: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            let mut map_val_95: Vec<String> = Vec::with_capacity(list_ident.size as usize);
             for _ in 0..list_ident.size {
-              let list_elem_95 = i_prot.read_string()?;
-              map_val_94.push(list_elem_95);
+              let list_elem_96 = i_prot.read_string()?;
+              map_val_95.push(list_elem_96);
             }
             i_prot.read_list_end()?;
-            val.insert(map_key_93, map_val_94);
+            val.insert(map_key_94, map_val_95);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -11585,8 +11735,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_96);
+            let list_elem_97 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -11595,8 +11745,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_97);
+            let list_elem_98 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -11848,9 +11998,9 @@ impl TSerializable for TPartialBackup {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_98 = i_prot.read_string()?;
-            let map_val_99 = i_prot.read_string()?;
-            val.insert(map_key_98, map_val_99);
+            let map_key_99 = i_prot.read_string()?;
+            let map_val_100 = i_prot.read_string()?;
+            val.insert(map_key_99, map_val_100);
           }
           i_prot.read_map_end()?;
           f_2 = Some(val);
@@ -12049,8 +12199,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = i_prot.read_i16()?;
-            val.push(list_elem_100);
+            let list_elem_101 = i_prot.read_i16()?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12298,8 +12448,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = i_prot.read_string()?;
-            val.push(list_elem_101);
+            let list_elem_102 = i_prot.read_string()?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -12308,8 +12458,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = i_prot.read_bytes()?;
-            val.push(list_elem_102);
+            let list_elem_103 = i_prot.read_bytes()?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12318,9 +12468,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_103 = i_prot.read_string()?;
-            let map_val_104 = i_prot.read_string()?;
-            val.insert(map_key_103, map_val_104);
+            let map_key_104 = i_prot.read_string()?;
+            let map_val_105 = i_prot.read_string()?;
+            val.insert(map_key_104, map_val_105);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -12329,8 +12479,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = i_prot.read_string()?;
-            val.push(list_elem_105);
+            let list_elem_106 = i_prot.read_string()?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -12974,8 +13124,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_106);
+            let list_elem_107 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -12984,8 +13134,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_108 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -13255,8 +13405,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_108);
+            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -17655,8 +17805,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_109);
+            let list_elem_110 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17949,8 +18099,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_111 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -18206,8 +18356,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_112 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -18396,8 +18546,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = i_prot.read_bytes()?;
-            val.push(list_elem_112);
+            let list_elem_113 = i_prot.read_bytes()?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18531,8 +18681,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = i_prot.read_bytes()?;
-            val.push(list_elem_113);
+            let list_elem_114 = i_prot.read_bytes()?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18612,8 +18762,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_114);
+            let list_elem_115 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -19930,8 +20080,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_115);
+            let list_elem_116 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20289,8 +20439,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_116);
+            let list_elem_117 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -20370,8 +20520,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_117);
+            let list_elem_118 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_118);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21228,8 +21378,8 @@ impl HQueueServicePublishNamedManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_118 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_118);
+            let list_elem_119 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -21238,8 +21388,8 @@ impl HQueueServicePublishNamedManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TNaming> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_119 = TNaming::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_119);
+            let list_elem_120 = TNaming::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21328,8 +21478,8 @@ impl HQueueServicePublishNamedManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_120 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_120);
+            let list_elem_121 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_121);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21643,8 +21793,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_121 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_121);
+            let list_elem_122 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_122);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21800,8 +21950,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_122 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_122);
+            let list_elem_123 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_123);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22327,6 +22477,9 @@ impl HQueueServiceCancelJobResult {
 pub trait THQueueAdminServiceSyncClient {
   /// Returns when every partition has an owner; the list says which parts of the configuration have no effect here.
   fn create_queue(&mut self, spec: TQueueSpec) -> thrift::Result<Vec<String>>;
+  /// States what an application's code says about a queue. A missing queue is created, which needs the grant admin. An existing one gets
+  /// the TTL and the deduplication window, unless they are shorter or an operator has set them. Returns warnings for the caller's log.
+  fn declare_queue(&mut self, spec: TQueueSpec) -> thrift::Result<Vec<String>>;
   fn list_queues(&mut self) -> thrift::Result<Vec<TQueueDescription>>;
   fn describe_queue(&mut self, queue_name: Text) -> thrift::Result<TQueueDescription>;
   /// Rejects puts and suspends delivery. Scans still work.
@@ -22503,6 +22656,33 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       }
       verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
       let result = HQueueAdminServiceCreateQueueResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn declare_queue(&mut self, spec: TQueueSpec) -> thrift::Result<Vec<String>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("declareQueue", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceDeclareQueueArgs { spec };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("declareQueue", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceDeclareQueueResult::read_from_in_protocol(self.i_prot_mut())?;
       self.i_prot_mut().read_message_end()?;
       result.ok_or()
     }
@@ -24164,6 +24344,9 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
 pub trait HQueueAdminServiceSyncHandler {
   /// Returns when every partition has an owner; the list says which parts of the configuration have no effect here.
   fn handle_create_queue(&self, spec: TQueueSpec) -> thrift::Result<Vec<String>>;
+  /// States what an application's code says about a queue. A missing queue is created, which needs the grant admin. An existing one gets
+  /// the TTL and the deduplication window, unless they are shorter or an operator has set them. Returns warnings for the caller's log.
+  fn handle_declare_queue(&self, spec: TQueueSpec) -> thrift::Result<Vec<String>>;
   fn handle_list_queues(&self) -> thrift::Result<Vec<TQueueDescription>>;
   fn handle_describe_queue(&self, queue_name: Text) -> thrift::Result<TQueueDescription>;
   /// Rejects puts and suspends delivery. Scans still work.
@@ -24305,6 +24488,9 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_create_queue(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_create_queue(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_declare_queue(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_declare_queue(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_list_queues(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_list_queues(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -24545,6 +24731,66 @@ impl THQueueAdminServiceProcessFunctions {
               )
             };
             let message_ident = TMessageIdentifier::new("createQueue", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_declare_queue<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceDeclareQueueArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_declare_queue(args.spec) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("declareQueue", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceDeclareQueueResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceDeclareQueueResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("declareQueue", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("declareQueue", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("declareQueue", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("declareQueue", TMessageType::Exception, incoming_sequence_number);
             o_prot.write_message_begin(&message_ident)?;
             thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
             o_prot.write_message_end()?;
@@ -28223,6 +28469,9 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "createQueue" => {
         self.process_create_queue(message_ident.sequence_number, i_prot, o_prot)
       },
+      "declareQueue" => {
+        self.process_declare_queue(message_ident.sequence_number, i_prot, o_prot)
+      },
       "listQueues" => {
         self.process_list_queues(message_ident.sequence_number, i_prot, o_prot)
       },
@@ -28511,8 +28760,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_123 = i_prot.read_string()?;
-            val.push(list_elem_123);
+            let list_elem_124 = i_prot.read_string()?;
+            val.push(list_elem_124);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28536,6 +28785,141 @@ impl HQueueAdminServiceCreateQueueResult {
   }
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceCreateQueueResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceDeclareQueueArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceDeclareQueueArgs {
+  spec: TQueueSpec,
+}
+
+impl HQueueAdminServiceDeclareQueueArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDeclareQueueArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<TQueueSpec> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = TQueueSpec::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceDeclareQueueArgs.spec", &f_1)?;
+    let ret = HQueueAdminServiceDeclareQueueArgs {
+      spec: f_1.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("declareQueue_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("spec", TType::Struct, 1))?;
+    self.spec.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceDeclareQueueResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceDeclareQueueResult {
+  result_value: Option<Vec<String>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceDeclareQueueResult {
+  fn ok_or(self) -> thrift::Result<Vec<String>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceDeclareQueue"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDeclareQueueResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<String>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_125 = i_prot.read_string()?;
+            val.push(list_elem_125);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceDeclareQueueResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceDeclareQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.result_value {
       o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
@@ -28634,8 +29018,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_124 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_124);
+            let list_elem_126 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_126);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29486,9 +29870,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_125 = i_prot.read_string()?;
-            let map_val_126 = i_prot.read_string()?;
-            val.insert(map_key_125, map_val_126);
+            let map_key_127 = i_prot.read_string()?;
+            let map_val_128 = i_prot.read_string()?;
+            val.insert(map_key_127, map_val_128);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -29860,8 +30244,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_127 = i_prot.read_i16()?;
-            val.push(list_elem_127);
+            let list_elem_129 = i_prot.read_i16()?;
+            val.push(list_elem_129);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -30001,8 +30385,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_128 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_128);
+            let list_elem_130 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_130);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -30158,8 +30542,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_129 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_129);
+            let list_elem_131 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_131);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -30527,8 +30911,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_130 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_130);
+            let list_elem_132 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_132);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31390,8 +31774,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_131 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_131);
+            let list_elem_133 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_133);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31513,8 +31897,8 @@ impl HQueueAdminServiceForgetOutboxesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_132 = i_prot.read_string()?;
-            val.push(list_elem_132);
+            let list_elem_134 = i_prot.read_string()?;
+            val.push(list_elem_134);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31874,8 +32258,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_133 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_133);
+            let list_elem_135 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_135);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -32135,8 +32519,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_134 = i_prot.read_string()?;
-            val.push(list_elem_134);
+            let list_elem_136 = i_prot.read_string()?;
+            val.push(list_elem_136);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -32756,8 +33140,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_135 = i_prot.read_i16()?;
-            val.push(list_elem_135);
+            let list_elem_137 = i_prot.read_i16()?;
+            val.push(list_elem_137);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -33225,8 +33609,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_136 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_136);
+            let list_elem_138 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_138);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -33560,8 +33944,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_137 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_137);
+            let list_elem_139 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_139);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -33646,8 +34030,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_138 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_138);
+            let list_elem_140 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_140);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -34585,8 +34969,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_139 = i_prot.read_i16()?;
-            val.push(list_elem_139);
+            let list_elem_141 = i_prot.read_i16()?;
+            val.push(list_elem_141);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -34914,8 +35298,8 @@ impl HQueueAdminServicePauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_140 = i_prot.read_bytes()?;
-            val.push(list_elem_140);
+            let list_elem_142 = i_prot.read_bytes()?;
+            val.push(list_elem_142);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -35050,8 +35434,8 @@ impl HQueueAdminServiceUnpauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_141 = i_prot.read_bytes()?;
-            val.push(list_elem_141);
+            let list_elem_143 = i_prot.read_bytes()?;
+            val.push(list_elem_143);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -39412,8 +39796,8 @@ impl HQueueBrokerServiceAddDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_142 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_142);
+            let list_elem_144 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_144);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -39629,8 +40013,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_143 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_143);
+            let list_elem_145 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_145);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -39714,8 +40098,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_144 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_144);
+            let list_elem_146 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_146);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

@@ -41,6 +41,7 @@ methods! {
     GetJobStatus = "getJobStatus" GetJobStatusArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobStatus;
     CancelJob = "cancelJob" CancelJobArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobChange;
     CreateQueue = "createQueue" CreateQueueArgs(1: spec: TQueueSpec) -> Vec<String>;
+    DeclareQueue = "declareQueue" DeclareQueueArgs(1: spec: TQueueSpec) -> Vec<String>;
     ListQueues = "listQueues" ListQueuesArgs() -> Vec<TQueueDescription>;
     DescribeQueue = "describeQueue" DescribeQueueArgs(1: queue_name: Vec<u8>) -> TQueueDescription;
     DisableQueue = "disableQueue" DisableQueueArgs(1: queue_name: Vec<u8>) -> ();

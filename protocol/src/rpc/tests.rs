@@ -223,6 +223,7 @@ same_bytes! {
 same_bytes! {
     HQueueAdminServiceSyncClient, HQueueAdminServiceSyncHandler, HQueueAdminServiceSyncProcessor:
     CreateQueue create_queue handle_create_queue CreateQueueArgs(spec: TQueueSpec) -> Vec<String>;
+    DeclareQueue declare_queue handle_declare_queue DeclareQueueArgs(spec: TQueueSpec) -> Vec<String>;
     ListQueues list_queues handle_list_queues ListQueuesArgs() -> Vec<TQueueDescription>;
     DescribeQueue describe_queue handle_describe_queue DescribeQueueArgs(queue_name: Text) -> TQueueDescription;
     DisableQueue disable_queue handle_disable_queue DisableQueueArgs(queue_name: Text) -> ();

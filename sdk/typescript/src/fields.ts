@@ -100,6 +100,7 @@ export const DELAYED_PUT_MESSAGE = 12;
 export const DELAYED_PUT_MATCHING = 13;
 export const DELAYED_PUT_LAST_JOB_ID = 14;
 export const DELAYED_PUT_LAST_RUN_AT_MS = 15;
+export const DELAYED_PUT_SUSPENDED_AT_MS = 16;
 
 // TRunningJob
 export const RUNNING_JOB_PUSH_ID = 1;
@@ -128,6 +129,11 @@ export const TASK_TIMEOUT_MS = 5;
 export const TASK_EXPIRES_MS = 6;
 export const TASK_SKIPS_MISSED = 7;
 
+// TDeclaredSchedule
+export const DECLARED_SCHEDULE_TOPIC = 1;
+export const DECLARED_SCHEDULE_NAME = 2;
+export const DECLARED_SCHEDULE_KEY = 3;
+
 // TRegistration
 export const REGISTRATION_SUBSCRIBER = 1;
 export const REGISTRATION_ADDRESS = 2;
@@ -150,6 +156,7 @@ export const REGISTRATION_TASKS = 18;
 export const REGISTRATION_FINISHED = 19;
 export const REGISTRATION_MAIN_WORKER_ID = 20;
 export const REGISTRATION_SLOTS = 21;
+export const REGISTRATION_SCHEDULES = 22;
 
 // TRegistered
 export const REGISTERED_REGISTRATION_ID = 1;
@@ -259,6 +266,7 @@ export const QUEUE_SPEC_ADOPT = 8;
 export const QUEUE_SPEC_DEDUP_WINDOW_MS = 9;
 export const QUEUE_SPEC_COMPRESSION = 10;
 export const QUEUE_SPEC_PURPOSE = 11;
+export const QUEUE_SPEC_TTL_IS_DEFAULT = 12;
 
 // TQueueDescription
 export const QUEUE_DESCRIPTION_NAME = 1;
@@ -843,6 +851,9 @@ export const CANCEL_JOB_ARGS_SUBSCRIBER = 3;
 
 // The arguments of createQueue
 export const CREATE_QUEUE_ARGS_SPEC = 1;
+
+// The arguments of declareQueue
+export const DECLARE_QUEUE_ARGS_SPEC = 1;
 
 // The arguments of describeQueue
 export const DESCRIBE_QUEUE_ARGS_QUEUE_NAME = 1;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hqueue_metadata::Compression;
 use hqueue_protocol::generated::{TQueueSpec, TSubscriberSpec};
+use hqueue_protocol::limits::DEFAULT_TTL_SECONDS;
 use hqueue_protocol::position::Position;
 
 use crate::subscriber::position_text;
@@ -16,7 +17,7 @@ pub struct QueueSpec {
     pub name: String,
     /// The number of partitions, 1 to 32,767.
     pub partitions: i32,
-    /// How long a message is kept, in whole seconds, 1 or more.
+    /// How long a message is kept, in whole seconds. With 0, it is kept for 7 days, and until every subscriber has finished it.
     pub ttl_seconds: i64,
     /// Configuration keys of the original HQueue, such as `hbase.hqueue.compression`.
     pub configuration: BTreeMap<String, String>,
@@ -42,7 +43,8 @@ impl QueueSpec {
         TQueueSpec {
             name: Some(self.name.clone().into_bytes()),
             partitions: Some(self.partitions),
-            ttl_seconds: Some(self.ttl_seconds),
+            ttl_seconds: Some(if self.ttl_seconds == 0 { DEFAULT_TTL_SECONDS } else { self.ttl_seconds }),
+            ttl_is_default: Some(self.ttl_seconds == 0),
             configuration: Some(self.configuration.clone()),
             max_bytes: self.max_bytes,
             // The broker refuses a policy without a limit, so the default policy is left out in that case.

@@ -80,6 +80,7 @@ impl Subscription {
             finished: None,
             main_worker_i_d: None,
             slots: None,
+            schedules: None,
         }
     }
 }

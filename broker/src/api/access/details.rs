@@ -33,6 +33,7 @@ pub(super) fn new_queue(spec: &TQueueSpec) -> String {
     let TQueueSpec {
         name: _,
         purpose: _,
+        ttl_is_default: _,
         partitions,
         ttl_seconds,
         configuration,

@@ -175,6 +175,7 @@ pub(super) fn wire_put(put: DelayedPut) -> TDelayedPut {
         matching: None,
         last_job_i_d: put.last_run().map(|run| run.handle.to_string()),
         last_run_at_ms: put.last_run().map(|run| run.released_ms),
+        suspended_at_ms: None,
         topic: Some(put.topic),
     }
 }

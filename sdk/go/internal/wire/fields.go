@@ -111,21 +111,22 @@ const (
 
 // TDelayedPut
 const (
-	DelayedPutHandle      = 1
-	DelayedPutPartitionID = 2
-	DelayedPutDeliverAtMs = 3
-	DelayedPutMessages    = 4
-	DelayedPutBytes       = 5
-	DelayedPutTopic       = 6
-	DelayedPutName        = 7
-	DelayedPutKey         = 8
-	DelayedPutCron        = 9
-	DelayedPutTimeZone    = 10
-	DelayedPutEveryMs     = 11
-	DelayedPutMessage     = 12
-	DelayedPutMatching    = 13
-	DelayedPutLastJobID   = 14
-	DelayedPutLastRunAtMs = 15
+	DelayedPutHandle        = 1
+	DelayedPutPartitionID   = 2
+	DelayedPutDeliverAtMs   = 3
+	DelayedPutMessages      = 4
+	DelayedPutBytes         = 5
+	DelayedPutTopic         = 6
+	DelayedPutName          = 7
+	DelayedPutKey           = 8
+	DelayedPutCron          = 9
+	DelayedPutTimeZone      = 10
+	DelayedPutEveryMs       = 11
+	DelayedPutMessage       = 12
+	DelayedPutMatching      = 13
+	DelayedPutLastJobID     = 14
+	DelayedPutLastRunAtMs   = 15
+	DelayedPutSuspendedAtMs = 16
 )
 
 // TRunningJob
@@ -161,6 +162,13 @@ const (
 	TaskSkipsMissed = 7
 )
 
+// TDeclaredSchedule
+const (
+	DeclaredScheduleTopic = 1
+	DeclaredScheduleName  = 2
+	DeclaredScheduleKey   = 3
+)
+
 // TRegistration
 const (
 	RegistrationSubscriber              = 1
@@ -184,6 +192,7 @@ const (
 	RegistrationFinished                = 19
 	RegistrationMainWorkerID            = 20
 	RegistrationSlots                   = 21
+	RegistrationSchedules               = 22
 )
 
 // TRegistered
@@ -319,6 +328,7 @@ const (
 	QueueSpecDedupWindowMs = 9
 	QueueSpecCompression   = 10
 	QueueSpecPurpose       = 11
+	QueueSpecTTLIsDefault  = 12
 )
 
 // TQueueDescription
@@ -1069,6 +1079,11 @@ const (
 // The arguments of createQueue
 const (
 	CreateQueueArgsSpec = 1
+)
+
+// The arguments of declareQueue
+const (
+	DeclareQueueArgsSpec = 1
 )
 
 // The arguments of describeQueue

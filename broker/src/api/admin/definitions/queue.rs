@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hqueue_json::definition::{Difference, Settings};
-use hqueue_metadata::{Compression, FullPolicy, QueueRecord, QueueState, alter_queue, check_dedup_window};
+use hqueue_metadata::{Compression, FullPolicy, Origin, QueueRecord, QueueState, alter_queue, check_dedup_window};
 use hqueue_protocol::generated::{TQueueChanges, TQueueSpec};
 use hqueue_protocol::text::is_keyword;
 use hqueue_protocol::{duration, size, values};
@@ -121,5 +121,6 @@ fn spec(name: &str, record: &QueueRecord, changes: &TQueueChanges, configuration
         dedup_window_ms: changes.dedup_window_ms,
         adopt: None,
         purpose: None,
+        ttl_is_default: Some(record.ttl_origin() == Origin::Default),
     }
 }

@@ -104,6 +104,7 @@ final class FieldIds {
   static final int DELAYED_PUT_MATCHING = 13;
   static final int DELAYED_PUT_LAST_JOB_ID = 14;
   static final int DELAYED_PUT_LAST_RUN_AT_MS = 15;
+  static final int DELAYED_PUT_SUSPENDED_AT_MS = 16;
 
   // TRunningJob
   static final int RUNNING_JOB_PUSH_ID = 1;
@@ -132,6 +133,11 @@ final class FieldIds {
   static final int TASK_EXPIRES_MS = 6;
   static final int TASK_SKIPS_MISSED = 7;
 
+  // TDeclaredSchedule
+  static final int DECLARED_SCHEDULE_TOPIC = 1;
+  static final int DECLARED_SCHEDULE_NAME = 2;
+  static final int DECLARED_SCHEDULE_KEY = 3;
+
   // TRegistration
   static final int REGISTRATION_SUBSCRIBER = 1;
   static final int REGISTRATION_ADDRESS = 2;
@@ -154,6 +160,7 @@ final class FieldIds {
   static final int REGISTRATION_FINISHED = 19;
   static final int REGISTRATION_MAIN_WORKER_ID = 20;
   static final int REGISTRATION_SLOTS = 21;
+  static final int REGISTRATION_SCHEDULES = 22;
 
   // TRegistered
   static final int REGISTERED_REGISTRATION_ID = 1;
@@ -263,6 +270,7 @@ final class FieldIds {
   static final int QUEUE_SPEC_DEDUP_WINDOW_MS = 9;
   static final int QUEUE_SPEC_COMPRESSION = 10;
   static final int QUEUE_SPEC_PURPOSE = 11;
+  static final int QUEUE_SPEC_TTL_IS_DEFAULT = 12;
 
   // TQueueDescription
   static final int QUEUE_DESCRIPTION_NAME = 1;
@@ -847,6 +855,9 @@ final class FieldIds {
 
   // The arguments of createQueue
   static final int CREATE_QUEUE_ARGS_SPEC = 1;
+
+  // The arguments of declareQueue
+  static final int DECLARE_QUEUE_ARGS_SPEC = 1;
 
   // The arguments of describeQueue
   static final int DESCRIBE_QUEUE_ARGS_QUEUE_NAME = 1;
