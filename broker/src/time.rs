@@ -10,6 +10,7 @@ pub struct Moment(pub i64);
 #[cfg(test)]
 thread_local! {
     static SIMULATED_START: std::cell::Cell<Option<tokio::time::Instant>> = const { std::cell::Cell::new(None) };
+    static SIMULATED_STEPS: std::cell::Cell<Duration> = const { std::cell::Cell::new(Duration::ZERO) };
 }
 
 impl Moment {
@@ -17,6 +18,18 @@ impl Moment {
     #[cfg(test)]
     pub fn follow_paused_clock() {
         SIMULATED_START.set(Some(tokio::time::Instant::now()));
+    }
+
+    /// Sets the simulated wall clock forward.
+    #[cfg(test)]
+    pub fn step_clock(by: Duration) {
+        SIMULATED_STEPS.set(SIMULATED_STEPS.get() + by);
+    }
+
+    /// The simulated time without its steps.
+    #[cfg(test)]
+    pub fn steady() -> Self {
+        Self(Self::now().0 - i64::try_from(SIMULATED_STEPS.get().as_millis()).unwrap())
     }
 
     #[must_use]
@@ -28,7 +41,7 @@ impl Moment {
 fn since_epoch() -> Duration {
     #[cfg(test)]
     if let Some(start) = SIMULATED_START.get() {
-        return Duration::from_secs(1_800_000_000) + start.elapsed();
+        return Duration::from_secs(1_800_000_000) + start.elapsed() + SIMULATED_STEPS.get();
     }
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -123,7 +123,7 @@ async fn append(queue: &dyn QueueStore, partition: i16) -> Result<(), StoreError
 
 fn with_queue(disk: &Arc<dyn Disk>, work: impl AsyncFnOnce(&dyn QueueStore) -> Result<(), StoreError>) -> Result<(), StoreError> {
     let options = StoreOptions { segment_bytes: 64 << 10, io_threads: 1, read_threads: 1, ..StoreOptions::new("/data") };
-    let spec = QueueSpec { name: "q".to_owned(), uid: Uuid::from_u128(1), partitions: 2, ttl_ms: 60_000, limit: None };
+    let spec = QueueSpec { name: "q".to_owned(), uid: Uuid::from_u128(1), partitions: 2, ttl_ms: 60_000, hold_ms: None, limit: None };
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(async {
         let store = SegmentStore::open(options, Arc::new(ManualClock::at(START_MS)), Arc::clone(disk)).unwrap();
         let result = async { work(&*store.open_queue(spec, Arc::new(NoListener)).await?).await }.await;

@@ -24,6 +24,9 @@ const DEFAULT_DEDUP_WINDOW_MS: i64 = 120_000;
 const MAX_DEDUP_WINDOW_MS: i64 = 86_400_000;
 /// Covers brokers that see a change late, or whose clocks differ.
 const CHANGE_MARGIN_MS: i64 = 30_000;
+/// How long dead letters, and the rows of an HBase table, are kept if nobody has chosen a TTL. That outlasts a quarterly review.
+const UNCHOSEN_RETENTION_SECONDS: i64 = 180 * 86_400;
+
 const CONFIGURATION_PREFIX: &str = "hbase.";
 /// The configuration key of [`Compression`]. It lacks the prefix, so no user can have set it.
 const COMPRESSION_KEY: &str = "compression";
@@ -51,7 +54,7 @@ impl QueueState {
     }
 }
 
-/// Who has set a value. A later variant outranks an earlier one.
+/// Who has set a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Origin {
@@ -230,6 +233,21 @@ impl QueueRecord {
         self.origins.ttl.unwrap_or(Origin::Operator)
     }
 
+    /// Whether every subscriber holds its unfinished messages past the TTL.
+    pub fn is_held_by_everybody(&self) -> bool {
+        self.ttl_origin() == Origin::Default && !self.is_for_jobs()
+    }
+
+    /// The TTL of the queue's dead letters.
+    pub fn letter_ttl_seconds(&self) -> i64 {
+        if self.ttl_origin() == Origin::Operator { self.ttl_seconds } else { self.ttl_seconds.max(UNCHOSEN_RETENTION_SECONDS) }
+    }
+
+    /// The TTL for a store that deletes by age on its own, held messages too.
+    pub fn storage_ttl_seconds(&self) -> i64 {
+        if self.ttl_origin() == Origin::Default { self.letter_ttl_seconds() } else { self.ttl_seconds }
+    }
+
     pub fn compression(&self) -> Compression {
         self.configuration.get(COMPRESSION_KEY).and_then(|name| name.parse().ok()).unwrap_or_default()
     }
@@ -283,7 +301,7 @@ impl QueueRecord {
         Self {
             uid: Uuid::new_v4(),
             partitions: 1,
-            ttl_seconds: self.ttl_seconds,
+            ttl_seconds: self.letter_ttl_seconds(),
             configuration: BTreeMap::new(),
             state: QueueState::Enabled,
             created,
@@ -294,6 +312,15 @@ impl QueueRecord {
             dedup_window_ms: None,
             former_partitions: Vec::new(),
             origins: Origins::default(),
+        }
+    }
+}
+
+impl Origins {
+    /// Marks the values that were chosen as those of an application's code.
+    pub fn attribute_to_code(&mut self) {
+        for origin in [&mut self.ttl, &mut self.dedup_window].into_iter().filter(|origin| **origin == Some(Origin::Operator)) {
+            *origin = Some(Origin::Code);
         }
     }
 }

@@ -22,6 +22,7 @@ pub mod engine;
 pub mod expiry;
 pub mod file_queue;
 mod history;
+pub mod holds;
 pub mod journal;
 pub mod live_spec;
 pub mod log;

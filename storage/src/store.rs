@@ -11,6 +11,7 @@
 //!   must not leave one. If its messages appear later, they may repeat numbers.
 //! * **Removal is final**: a message that was dropped, truncated or has expired is never returned again, also after a restart. The
 //!   exception is the [grace period](QueueStore::may_delete_expired) after a start, in case the clock was wrong.
+//!   A message does not expire while it is [held](crate::holds).
 //! * **Ownership**: in a shared store, a broker serves a partition only between [`acquire`](QueueStore::acquire) and
 //!   [`release`](QueueStore::release). A former owner may not know that it was replaced, and must be unable to overwrite or delete a
 //!   message that a later owner has acknowledged.
@@ -31,6 +32,7 @@ use crate::clock::{Clock, SystemClock};
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::DelayTable;
 use crate::expiry::{GuardedClock, GuardedTime};
+use crate::holds::Holds;
 use crate::live_spec::FormerTtl;
 pub use crate::model::append::{Append, IdRun, IdRuns};
 pub use crate::model::error::StoreError;
@@ -238,6 +240,9 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// Declares that messages at or after `from` are still needed, for [`SizeLimit::keep_unread`]. `MessageId::MAX` means none. Each
     /// call replaces the previous one. After a start, all messages are needed until the first call.
     fn keep_from(&self, partition: i16, from: MessageId) -> Result<(), StoreError>;
+
+    /// The positions from which messages outlast the TTL.
+    fn holds(&self) -> Arc<Holds>;
 
     /// Sets how many of the queue's partitions this store holds, initially all. It gets that fraction of the queue's size limit.
     fn set_share(&self, partitions: i16);

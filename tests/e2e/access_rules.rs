@@ -34,7 +34,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     (
         "monitor operator producer consumer mailer billing owner root",
-        "identify describeQueue getQueueLocations getDataLocations listDelayed listSchedules getJobStatus selectDelayed",
+        "identify declareQueue describeQueue getQueueLocations getDataLocations listDelayed listSchedules getJobStatus selectDelayed",
     ),
     (
         "monitor operator consumer mailer billing owner root",

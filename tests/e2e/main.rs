@@ -46,6 +46,7 @@ mod finished_jobs;
 mod footprint;
 mod graceful_stop;
 mod groups;
+mod held_past_ttl;
 mod history;
 mod hold_delivery;
 mod holdups;

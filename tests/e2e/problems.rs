@@ -24,6 +24,7 @@ const SCRIPTS: &[(&str, &str)] = &[
     ("expired", "alter Q --ttl 1s --yes; add_subscriber Q s; put Q --topic t v"),
     ("settings", "add_subscriber Q s --topic a|b; put Q --topic t v"),
     ("no_subscriber", "put Q --topic t --key hq-any-1 {}"),
+    ("past_ttl", "alter Q --ttl 1s --yes; add_subscriber Q tasks --give-up-after never; put Q --topic t v"),
     ("waiting", "add_subscriber Q s; put Q --topic t v"),
     ("retrying", "add_subscriber Q s --address DOWN; put Q --topic t v"),
     ("endpoint_down", "add_subscriber Q s --address GONE; put Q --topic t v"),
@@ -57,8 +58,8 @@ const OF_STORE: [(&str, &str); 7] = [
 ];
 const OF_CLUSTER: [(&str, &str); 2] = [("broken", "q"), ("broker_down", "")];
 /// `holdups.rs` and `tests/postgres` provoke the first three. The conformance suite's `test_task_policies.py` provokes the fourth.
-/// The last two describe a reply, so only a status has them.
-const ELSEWHERE: [&str; 6] = ["memory", "outbox", "no_relay", "task_expired", "incomplete", "other"];
+/// `tests/released` has a member that is `upgrading`. The last two describe a reply, so only a status has them.
+const ELSEWHERE: [&str; 7] = ["memory", "outbox", "no_relay", "task_expired", "upgrading", "incomplete", "other"];
 
 const MAIL: Task<()> = Task::new("mail");
 const EXPORT: Task<()> = Task::new("export");

@@ -15,7 +15,7 @@ use hqueue_tests::{Broker, run};
 /// Works on the table of queue `q`, in a data directory that no broker uses.
 fn with_table<T>(data: &Path, work: impl AsyncFnOnce(&dyn DelayTable) -> T) -> T {
     let uid = fs::read_to_string(data.join("queues/q/uid")).unwrap().trim().parse().unwrap();
-    let spec = QueueSpec { name: "q".to_owned(), uid, partitions: 1, ttl_ms: 3_600_000, limit: None };
+    let spec = QueueSpec { name: "q".to_owned(), uid, partitions: 1, ttl_ms: 3_600_000, hold_ms: None, limit: None };
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let store = SegmentStore::open(StoreOptions::new(data), Arc::new(SystemClock::default()), Arc::new(RealDisk)).unwrap();
         let table = Queue::open(&store, spec).await.unwrap().store.waiting_table().unwrap();

@@ -40,7 +40,7 @@ pub(crate) async fn queue(options: HBaseOptions, partitions: i16) -> (HBaseStore
 }
 
 pub(crate) fn spec(partitions: i16) -> QueueSpec {
-    QueueSpec { name: "orders".to_owned(), uid: uuid::Uuid::new_v4(), partitions, ttl_ms: 3_600_000, limit: None }
+    QueueSpec { name: "orders".to_owned(), uid: uuid::Uuid::new_v4(), partitions, ttl_ms: 3_600_000, hold_ms: None, limit: None }
 }
 
 /// Waits until the owners of queue `q` have loaded its partitions. `create`, `move` and `truncate` return before that, and only puts

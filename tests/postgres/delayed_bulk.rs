@@ -49,7 +49,8 @@ fn the_puts_of_a_partition_take_one_statement_and_keep_their_order() {
 async fn partitions_share_a_statement_but_each_has_its_own_fence() {
     let server = Postgres::start_with(&["fsync = off"]);
     let queues = Queues::open(&server.url(), 0).await;
-    let spec = QueueSpec { name: "q".to_owned(), uid: Uuid::from_u128(1), partitions: 4, ttl_ms: 60_000, limit: None };
+    let spec =
+        QueueSpec { name: "q".to_owned(), uid: Uuid::from_u128(1), partitions: 4, ttl_ms: 60_000, hold_ms: None, limit: None };
     let queue = Queue::open(&queues.store, spec).await.unwrap();
     let table = queue.store.delay_table().unwrap();
     for partition in 0..4 {

@@ -3,6 +3,7 @@
 use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
 use hqueue_tests::alter::{grow_under_load, stored};
 use hqueue_tests::cluster::{SESSION, SHORT};
+use hqueue_tests::holds::check_jobs_outlast_the_ttl;
 use hqueue_tests::letters::{QUICK, failing_at, letters, values};
 use hqueue_tests::message::to_put;
 use hqueue_tests::postgres::Postgres;
@@ -14,6 +15,18 @@ use crate::cluster::{name, owners, setup, start, wait_until_even, warnings};
 fn two(session_timeout: &str) -> [Broker; 2] {
     let url = Postgres::shared_url();
     start([&url, &url], session_timeout)
+}
+
+#[test]
+fn unfinished_jobs_outlast_the_ttl_and_the_rows_of_finished_ones_are_deleted() {
+    let server = Postgres::start_with(&["fsync = off"]);
+    let [mut broker] = start([&server.url()], SESSION);
+    check_jobs_outlast_the_ttl(&mut broker);
+    let has_rows = "query_to_xml(format('SELECT FROM %I.%I', table_schema, table_name), false, true, '')::text <> ''";
+    server.wait_until(
+        &format!("SELECT bool_or({has_rows}) FROM information_schema.columns WHERE column_name = 'byte_offset'"),
+        "f",
+    );
 }
 
 #[test]

@@ -41,7 +41,8 @@ impl Owner {
         };
         let database = Database::open(url.parse().unwrap()).await.unwrap();
         let store = PostgresStore::new(database, options, Arc::clone(&clock) as _, Arc::new(NoMarks));
-        let spec = QueueSpec { name: "q".to_owned(), uid: Uuid::nil(), partitions: 1, ttl_ms: 60_000, limit: None };
+        let spec =
+            QueueSpec { name: "q".to_owned(), uid: Uuid::nil(), partitions: 1, ttl_ms: 60_000, hold_ms: None, limit: None };
         Self { queue: Queue::open(&store, spec).await.unwrap(), store, clock }
     }
 

@@ -238,6 +238,8 @@ def test_a_rolling_upgrade_loses_and_repeats_nothing(store: list[str], stack: Ex
         broker.upgrade()
         assert [each.program() for each in brokers] == [NEW_BIN] * upgraded + [OLD_BIN] * (BROKERS - upgraded)
         check_that_it_works(brokers, shop)
+        kinds = [problem["kind"] for problem in broker.run("status")[0]["problems"]]
+        assert ("upgrading" in kinds) == (upgraded < BROKERS)
 
     producer.communicate(timeout=TIMEOUT)
     assert producer.returncode == 0

@@ -28,6 +28,7 @@ pub mod generated;
 pub mod hand;
 pub mod hbase;
 mod healthy;
+pub mod holds;
 pub mod holdups;
 pub mod http;
 pub mod job_changes;

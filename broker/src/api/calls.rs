@@ -100,7 +100,9 @@ macro_rules! client_calls {
 
             CreateQueue(a: CreateQueueArgs) -> queues.create
                 => Queue(Admin, name(&a.spec.name)), audit details::new_queue(&a.spec);
-            DeclareQueue(a: DeclareQueueArgs) => AnyGrant(name(&a.spec.name));
+            // The handler checks the grant for creating the queue or changing it.
+            DeclareQueue(a: DeclareQueueArgs) -> declarations.declare
+                => AnyGrant(name(&a.spec.name)), audit details::new_queue(&a.spec);
             AlterQueue(a: AlterQueueArgs) -> alter.alter => Queue(Admin, &a.queue_name),
                 audit format!("{}{}", details::queue_changes(&a.changes), dry_run(a.dry_run));
             EnableQueue(a: EnableQueueArgs) -> queues.enable => Queue(Admin, &a.queue_name), audit "";

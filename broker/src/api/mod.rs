@@ -44,6 +44,7 @@ use self::admin::alter::QueueAlter;
 use self::admin::attempts::Attempts;
 use self::admin::backup::Backups;
 use self::admin::cluster::ClusterAdmin;
+use self::admin::declarations::Declarations;
 use self::admin::definitions::{Definitions, Schedules};
 use self::admin::delayed::DelayedAdmin;
 use self::admin::delayed_jobs::DelayedJobs;
@@ -117,8 +118,9 @@ pub struct Api {
     figures: Figures,
     scanners: Scanners,
     browser: Arc<Browser>,
-    queues: QueueAdmin,
-    alter: QueueAlter,
+    queues: Arc<QueueAdmin>,
+    alter: Arc<QueueAlter>,
+    declarations: Declarations,
     leftovers: Arc<Leftovers>,
     subscriptions: Arc<SubscriptionAdmin>,
     resumes: Resumes,
@@ -183,6 +185,8 @@ impl Api {
         let browser = Arc::new(Browser::new(broker(), Arc::clone(replies)));
         let job_statuses = Arc::new(JobStatuses::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)));
         let selected_jobs = Arc::new(SelectedJobs::new(broker(), records(), Arc::clone(&delayed_jobs)));
+        let queues = Arc::new(QueueAdmin::new(broker(), Arc::clone(&leftovers), Arc::clone(&delayed)));
+        let alter = Arc::new(QueueAlter::new(broker(), records()));
         Self {
             producer: Producer::new(broker()),
             max_message_bytes: memory.max_message_bytes,
@@ -199,8 +203,9 @@ impl Api {
             ),
             browser,
             scanners: Scanners::new(broker(), Arc::clone(replies), retained()),
-            queues: QueueAdmin::new(broker(), Arc::clone(&leftovers), Arc::clone(&delayed)),
-            alter: QueueAlter::new(broker(), records()),
+            declarations: Declarations::new(broker(), Arc::clone(&queues), Arc::clone(&alter)),
+            queues,
+            alter,
             leftovers,
             resumes: Resumes::new(broker(), records(), Arc::clone(&subscriptions)),
             subscriptions,
@@ -272,6 +277,10 @@ impl Api {
 
     pub fn queues(&self) -> &QueueAdmin {
         &self.queues
+    }
+
+    pub fn declarations(&self) -> &Declarations {
+        &self.declarations
     }
 
     pub fn alter(&self) -> &QueueAlter {

@@ -83,6 +83,21 @@ struct State {
     may_be_partial: bool,
 }
 
+impl State {
+    /// Takes the result of [`visible_start`].
+    fn forget_before(&mut self, (first, may_be_partial): (MessageId, bool)) {
+        if self.start != Some(first) {
+            self.tombstones.forget_before(first);
+            self.removed.retain(|letter, _| letter.get() >= first);
+        }
+        self.start = Some(first);
+        self.may_be_partial = may_be_partial;
+        for letters in self.subscribers.values_mut() {
+            letters.expire_before(first);
+        }
+    }
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub struct LetterSummary {
     pub subscriber: String,
@@ -98,6 +113,7 @@ impl LetterIndex {
         let mut drained_scan = self.drained_scan.lock().await;
         if let Some(id) = drained_at(store).await? {
             *self.state.lock() = State { drained_at: Some(id), ..State::default() };
+            self.hold_pending(&**store);
             *drained_scan = Some(DrainedScan::up_to(id));
             drop(drained_scan);
             return self.index_drained(&**store, DRAINED_INDEXING_TIME).await.map(drop);
@@ -144,7 +160,20 @@ impl LetterIndex {
         *self.state.lock() =
             State { subscribers, removed, tombstones, replaced, drained_at: None, start: Some(start), may_be_partial };
         *drained_scan = None;
+        // The scan has also seen the letters that were only held because the pending ones were unknown.
+        self.hold_pending(&**store);
+        let visible = visible_start(store).await?;
+        let state = &mut *self.state.lock();
+        state.forget_before(visible);
+        state.subscribers.values_mut().for_each(|letters| letters.expired = 0);
         Ok(())
+    }
+
+    /// A letter that is being retried is unfinished work, so it outlasts the TTL.
+    fn hold_pending(&self, store: &dyn QueueStore) {
+        let state = self.state.lock();
+        let pending = state.subscribers.values().flat_map(|letters| letters.pending.iter_from(MessageId::MIN));
+        store.holds().set(0, pending.map(|(_, letter)| letter.id).min().unwrap_or(MessageId::MAX));
     }
 
     /// Continues to index a drained queue for at most `limit`, and returns whether all removed letters are indexed. It is cancel-safe.
@@ -323,21 +352,13 @@ impl LetterIndex {
     /// messages have reappeared because the clock was corrected.
     pub async fn forget_expired(&self, store: &Arc<dyn QueueStore>) -> Result<(), StoreError> {
         let indexed = self.state.lock().start;
+        self.hold_pending(&**store);
         let (first, may_be_partial) = visible_start(store).await?;
         if Some(first) < indexed {
             let _writing = self.writing.write().await;
             return self.reload(store).await;
         }
-        let state = &mut *self.state.lock();
-        if state.start != Some(first) {
-            state.tombstones.forget_before(first);
-            state.removed.retain(|letter, _| letter.get() >= first);
-        }
-        state.start = Some(first);
-        state.may_be_partial = may_be_partial;
-        for letters in state.subscribers.values_mut() {
-            letters.expire_before(first);
-        }
+        self.state.lock().forget_before((first, may_be_partial));
         Ok(())
     }
 
@@ -423,7 +444,14 @@ mod tests {
     #[tokio::test]
     async fn removed_letters_are_indexed_after_a_restart_also_if_that_is_interrupted() {
         for is_drained in [false, true] {
-            let spec = QueueSpec { name: "q.dlq".to_owned(), uid: uuid::Uuid::nil(), partitions: 1, ttl_ms: 1000, limit: None };
+            let spec = QueueSpec {
+                name: "q.dlq".to_owned(),
+                uid: uuid::Uuid::nil(),
+                partitions: 1,
+                ttl_ms: 1000,
+                hold_ms: None,
+                limit: None,
+            };
             let memory = MemoryStore::new(Arc::new(ManualClock::at(START_MS)));
             let store = memory.open_queue(spec, Arc::new(Nobody)).await.unwrap();
             let first = put_removed(&store, key(1).id, false).await;
@@ -447,7 +475,14 @@ mod tests {
     #[tokio::test]
     async fn letters_that_a_wrong_clock_hides_are_not_drained_and_come_back() {
         let clock = Arc::new(ManualClock::at(START_MS));
-        let spec = QueueSpec { name: "q.dlq".to_owned(), uid: uuid::Uuid::nil(), partitions: 1, ttl_ms: 3_600_000, limit: None };
+        let spec = QueueSpec {
+            name: "q.dlq".to_owned(),
+            uid: uuid::Uuid::nil(),
+            partitions: 1,
+            ttl_ms: 3_600_000,
+            hold_ms: None,
+            limit: None,
+        };
         let memory = MemoryStore::new(Arc::clone(&clock) as _);
         let id = put(&memory.open_queue(spec.clone(), Arc::new(Nobody)).await.unwrap()).await;
         clock.set_wall(START_MS + 2 * spec.ttl_ms);
@@ -465,7 +500,14 @@ mod tests {
     #[tokio::test]
     async fn what_has_expired_is_forgotten() {
         let clock = Arc::new(ManualClock::at(START_MS));
-        let spec = QueueSpec { name: "q.dlq".to_owned(), uid: uuid::Uuid::from_u128(1), partitions: 1, ttl_ms: 300, limit: None };
+        let spec = QueueSpec {
+            name: "q.dlq".to_owned(),
+            uid: uuid::Uuid::from_u128(1),
+            partitions: 1,
+            ttl_ms: 300,
+            hold_ms: None,
+            limit: None,
+        };
         let memory = MemoryStore::new(Arc::clone(&clock) as _);
         let store = memory.open_queue(spec, Arc::new(Nobody)).await.unwrap();
         let index = LetterIndex::default();

@@ -55,7 +55,7 @@ pub struct Queue {
     pub statuses_computed: AtomicU64,
     /// Set for a dead-letter queue.
     pub letters: Option<Arc<LetterIndex>>,
-    /// What a size limit with `keep_unread` must not drop.
+    /// What the TTL and a size limit with `keep_unread` must not remove.
     pub unread: Arc<Unread>,
     /// Where the subscribers record their waiting messages.
     pub records: Arc<RecordTable>,
@@ -109,7 +109,7 @@ impl Queue {
             history: history.clone().map(|table| Arc::new(Journal::new(table, memory, scope.clone()))),
             started_partitions: RwLock::default(),
             letters: is_dead_letter_queue(name.as_str()).then(Arc::default),
-            unread: Arc::new(Unread::new(Arc::clone(&store))),
+            unread: Arc::new(Unread::new(Arc::clone(&store), name.dead_letter_of().is_some())),
             failure_rows: FailureRows::new(record.uid, Arc::clone(&records), Arc::clone(&ownership)),
             records,
             delayed: Arc::new(Scheduler::new(
@@ -350,8 +350,17 @@ impl Queue {
         Ok(from.predecessor().min(last))
     }
 
-    /// Builds a subscriber's initial checkpoint and protects the messages after it from the size limit.
+    /// Makes the expiry of the messages after `id` final, so that they stay gone when a subscriber's hold moves back to it.
+    pub async fn settle_expiry(&self, partition: i16, id: MessageId) -> Result<(), Refusal> {
+        if Some(id) < self.store.committed(partition)?.last && id.successor() < self.store.holds().get(partition) {
+            self.store.statistics(partition).await?;
+        }
+        Ok(())
+    }
+
+    /// Builds a subscriber's initial checkpoint and keeps the messages after it.
     pub async fn initial_checkpoint(&self, subscriber: &str, partition: i16, id: MessageId) -> Result<Checkpoint, Refusal> {
+        self.settle_expiry(partition, id).await?;
         self.unread.begins(partition, subscriber, id.successor());
         Ok(Checkpoint { number: number_after(&*self.store, partition, id).await?, ..Checkpoint::first(id) })
     }
@@ -369,6 +378,7 @@ pub fn store_spec(name: &str, record: &QueueRecord) -> QueueSpec {
         uid: record.uid,
         partitions: record.partitions,
         ttl_ms: record.ttl_seconds.saturating_mul(1000),
+        hold_ms: Some(record.storage_ttl_seconds().saturating_mul(1000)),
         limit: max_bytes.map(|max_bytes| SizeLimit { max_bytes, when_full, keep_unread: record.retention.keep_unread }),
     }
 }

@@ -83,7 +83,8 @@ async fn a_step_releases_nothing_and_a_late_start_releases_at_once_but_keeps_the
     const HOUR_MS: i64 = 3_600_000;
     let dir = tempfile::tempdir().unwrap();
     let clock = Arc::new(ManualClock::at(START_MS));
-    let spec = QueueSpec { name: "q".to_owned(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: HOUR_MS, limit: None };
+    let spec =
+        QueueSpec { name: "q".to_owned(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: HOUR_MS, hold_ms: None, limit: None };
     let key = PutKey::new(1, 1, START_MS + HOUR_MS);
     for (start_ms, left) in [(START_MS, 1), (START_MS + 2 * HOUR_MS, 0), (START_MS, 0)] {
         clock.set_wall(start_ms);
@@ -106,7 +107,8 @@ async fn a_release_that_expired_before_the_ttl_was_raised_is_not_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let clock = Arc::new(ManualClock::at(START_MS));
     let store = SegmentStore::open(StoreOptions::new(dir.path()), Arc::clone(&clock) as _, Arc::new(RealDisk)).unwrap();
-    let spec = QueueSpec { name: "q".to_owned(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: 1000, limit: None };
+    let spec =
+        QueueSpec { name: "q".to_owned(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: 1000, hold_ms: None, limit: None };
     let queue = Queue::open(&store, spec.clone()).await.unwrap();
     let mut schedule = Schedule::new(Arc::new(FailingDeletes(queue.store.delay_table().unwrap())), Arc::clone(&queue.store), 0);
     schedule.load().await.unwrap();

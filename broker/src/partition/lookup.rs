@@ -122,7 +122,14 @@ mod tests {
     #[tokio::test]
     async fn what_is_there_what_was_and_what_never_was() {
         let clock = Arc::new(Hands(AtomicI64::new(1_000)));
-        let spec = QueueSpec { name: "q".to_owned(), uid: uuid::Uuid::from_u128(1), partitions: 1, ttl_ms: 1_000, limit: None };
+        let spec = QueueSpec {
+            name: "q".to_owned(),
+            uid: uuid::Uuid::from_u128(1),
+            partitions: 1,
+            ttl_ms: 1_000,
+            hold_ms: None,
+            limit: None,
+        };
         let memory = MemoryStore::new(Arc::clone(&clock) as _);
         let store = memory.open_queue(spec, Arc::new(Nobody)).await.unwrap();
         let of = |id| look_up(&*store, 0, id);

@@ -13,7 +13,8 @@ use crate::tasks::TaskScope;
 
 pub(super) async fn queue(tail_bytes: usize) -> Arc<dyn QueueStore> {
     let store = MemoryStore::with_tail(Arc::new(SystemClock::default()), tail_bytes);
-    let spec = QueueSpec { name: "q".into(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: 60_000, limit: None };
+    let spec =
+        QueueSpec { name: "q".into(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: 60_000, hold_ms: None, limit: None };
     store.open_queue(spec, CommitWaiters::new(1, TaskScope::current())).await.unwrap()
 }
 

@@ -25,6 +25,7 @@ mod checkpoint;
 mod exclusive;
 mod former_owners;
 mod handover;
+mod holders;
 mod letter_expiry;
 mod members;
 mod partitions;

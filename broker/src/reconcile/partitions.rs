@@ -2,6 +2,7 @@
 
 use hqueue_coordination::{Node, Watched};
 use hqueue_metadata::{Assignment, Checkpoint, MetadataStore, paths};
+use hqueue_protocol::id::MessageId;
 use hqueue_storage::admin::StoreAdmin;
 use std::sync::Arc;
 
@@ -242,6 +243,10 @@ impl<'a> Partitions<'a> {
             suspension::end_all(queue, partition, "another broker may have owned the partition");
         }
         queue.unread.unknown(partition);
+        if queue.letters.is_some() {
+            // Until the index shows which letters are being retried.
+            queue.store.holds().set(partition, MessageId::MIN);
+        }
         let known = LogBounds::of(queue, partition);
         queue.store.acquire(partition).await?;
         // No await may come in between, because a retry would no longer know the earlier bounds.

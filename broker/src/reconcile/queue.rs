@@ -209,9 +209,11 @@ impl<'a> QueueReconciler<'a> {
         if self.was_stored_here(&record).await? {
             store.expect_queue(&self.name, record.uid).await?;
         }
+        let may_hold = name.dead_letter_of().is_some() || super::holders::may_have_holders(metadata, &self.name, &record).await?;
         let waiters = CommitWaiters::new(record.partitions, scope.clone());
         let log =
             store.open_configured(store_spec(&self.name, &record), &record.configuration, Arc::clone(&waiters) as _).await?;
+        log.holds().set_enabled(may_hold);
         if record.former_ttl.is_some() || record.compression() != Compression::None {
             configure(&*log, &self.name, &record).await?;
         }

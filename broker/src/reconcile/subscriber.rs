@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{FormerTtl, Notifications, Record, SubscriberRecord, TopicsRecord, is_webhook, paths};
+use hqueue_metadata::{FormerTtl, Notifications, Record, SubscriberRecord, SubscriptionConfig, TopicsRecord, is_webhook, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::{KEY_HEADER, partition_of_key};
@@ -24,7 +24,7 @@ use crate::partition::TopicFilter;
 use crate::placement::Placement;
 use crate::problem::Kind;
 use crate::refusal::Refusal;
-use crate::subscription::{EndpointSpec, QueueParts, ResumeVia, Retention, SubscriberKey, Subscription, Takes};
+use crate::subscription::{EndpointSpec, QueueParts, ResumeVia, Retention, SubscriberKey, Subscription, Takes, always_holds};
 use crate::time::Moment;
 use crate::webhook::{Secrets, WebhookTarget};
 
@@ -55,6 +55,12 @@ impl Retention for Weak<Queue> {
 
     fn ttl_ms(&self) -> i64 {
         self.upgrade().map_or(i64::MAX, |queue| queue.record().0.ttl_seconds.saturating_mul(1000))
+    }
+
+    fn is_held_by(&self, subscriber: &str, options: &SubscriptionConfig) -> bool {
+        self.upgrade().is_some_and(|queue| {
+            queue.letters.is_none() && (always_holds(subscriber, options) || queue.record().0.is_held_by_everybody())
+        })
     }
 
     fn has_size_limit(&self) -> bool {
@@ -118,6 +124,8 @@ pub(super) struct Subscriber<'a> {
     is_configured: bool,
     /// [`Listed::is_inherited`], kept until the record can be read.
     is_inherited: bool,
+    /// Also true while its options cannot be read.
+    pub(super) always_holds: bool,
     settled: Option<Settled>,
     memory: Charge,
 }
@@ -136,6 +144,7 @@ impl<'a> Subscriber<'a> {
             had_topics: false,
             is_configured: false,
             is_inherited: false,
+            always_holds: true,
             settled: None,
             memory: parent.registry.footprint.charge(),
         }
@@ -191,6 +200,7 @@ impl<'a> Subscriber<'a> {
         // A subscriber that was registered by hand has no record and gets the defaults.
         let is_stored = is_readable && record.is_some();
         let mut record = record.unwrap_or_default();
+        self.always_holds = !is_readable || always_holds(&self.name, &record.options);
         let coordinator = &**self.parent.metadata.coordinator();
         self.registrations.update(coordinator, &mut self.watched, &checkpoints, &record.options, &waker).await?;
         let members = self.registrations.members(&mut self.faults);

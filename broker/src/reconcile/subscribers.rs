@@ -8,13 +8,14 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use hqueue_coordination::Watched;
 use hqueue_metadata::paths;
+use hqueue_protocol::id::MessageId;
 
 use super::subscriber::{Listed, Subscriber, Workers};
 use super::{Reconciler, drain};
 use crate::catalog::{Change, Queue};
 use crate::partition::JointStart;
 use crate::refusal::Refusal;
-use crate::subscription::{Readers, Subscription};
+use crate::subscription::{KeepRules, Subscribed, Subscription};
 use crate::tasks::TaskScope;
 
 /// Subscribers reconciled at once, so that their metadata requests are pipelined.
@@ -62,8 +63,8 @@ pub(super) struct Subscribers<'a> {
     postponed: BTreeSet<Arc<str>>,
     /// The version of the queue's record and the session, unless a pass has failed since they last changed.
     basis: Option<(i32, Option<i64>)>,
-    /// Set once the queue has had `keep_unread`.
-    tracks_unread: bool,
+    /// The subscribers that have been looked at since the queue's `unread` was last told.
+    untold: BTreeSet<Arc<str>>,
 }
 
 impl<'a> Subscribers<'a> {
@@ -79,7 +80,7 @@ impl<'a> Subscribers<'a> {
             interrupted_at: None,
             postponed: BTreeSet::new(),
             basis: None,
-            tracks_unread: false,
+            untold: BTreeSet::new(),
         }
     }
 
@@ -88,7 +89,6 @@ impl<'a> Subscribers<'a> {
         self.listings.retain(|listing, _| listing.is_none_or(|p| partitions.binary_search(&p).is_ok()));
         self.queue.started_partitions.write().retain(|p| partitions.binary_search(p).is_ok());
         self.partitions = partitions;
-        self.tracks_unread |= self.queue.record().0.retention.keep_unread;
     }
 
     /// Forgets a subscriber and returns its subscription, which still has to be drained.
@@ -104,7 +104,7 @@ impl<'a> Subscribers<'a> {
 
     /// Applies the changes. A failing subscriber does not hold up the others; one of the errors is returned.
     pub(super) async fn reconcile(&mut self, changes: BTreeSet<Change>) -> Result<(), Refusal> {
-        let stamp = self.tracks_unread.then(|| self.queue.unread.stamp());
+        let stamp = self.queue.unread.stamp();
         let is_full = changes.contains(&Change::Queue);
         let mut changed = BTreeSet::new();
         let mut result = Ok(());
@@ -125,6 +125,7 @@ impl<'a> Subscribers<'a> {
             }
         }
         if is_full || !changed.is_empty() {
+            self.untold.extend(changed.iter().cloned());
             result = result.and(self.reconcile_subscribers(changed).await);
             if is_full && self.by_name.len() >= MANY_SUBSCRIBERS {
                 result = result.and(self.follow_partitions(Workers::Likely).await);
@@ -135,8 +136,9 @@ impl<'a> Subscribers<'a> {
             if is_full && self.interrupted_at.is_none() {
                 self.queue.started_partitions.write().clone_from(&self.partitions);
             }
-            if let (Some(stamp), Ok(()), None) = (stamp, &result, &self.interrupted_at) {
-                self.queue.unread.seen(&self.readers(), stamp, |name| self.queue.inbox.is_suspended(name));
+            if result.is_ok() && self.interrupted_at.is_none() {
+                let untold = std::mem::take(&mut self.untold);
+                self.queue.unread.seen(stamp, KeepRules::of(&self.queue.record().0), &self.partitions, untold, self);
             }
         }
         if result.is_err() {
@@ -292,11 +294,23 @@ impl<'a> Subscribers<'a> {
         let queue = self.queue.name.as_str();
         listing.map_or_else(|| paths::subscribers(queue), |partition| paths::partition(queue, partition))
     }
+}
 
-    /// For each partition, the first message that each subscriber still needs.
-    fn readers(&self) -> BTreeMap<i16, Readers<'_>> {
-        let readers = |p| self.by_name.iter().filter_map(|(name, s)| Some((&**name, s.first_unread(p)?))).collect();
-        self.partitions.iter().map(|p| (*p, readers(*p))).collect()
+impl Subscribed for Subscribers<'_> {
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.listings.values().flatten().map(String::as_str).filter(|name| paths::is_subscriber(name))
+    }
+
+    fn always_holds(&self, subscriber: &str) -> Option<bool> {
+        self.by_name.get(subscriber).map(|found| found.always_holds)
+    }
+
+    fn first_unread(&self, subscriber: &str, partition: i16) -> Option<MessageId> {
+        self.by_name.get(subscriber)?.first_unread(partition)
+    }
+
+    fn is_changing(&self, subscriber: &str) -> bool {
+        self.queue.inbox.is_suspended(subscriber)
     }
 }
 

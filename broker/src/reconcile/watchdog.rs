@@ -72,7 +72,7 @@ async fn check(queue: &Queue, subscription: &Subscription) {
         }
     }
     let ttl_seconds = queue.record().0.ttl_seconds;
-    if subscription.status().warned_of_expiry(is_late(behind_seconds, ttl_seconds)) {
+    if subscription.status().warned_of_expiry(is_late(behind_seconds, ttl_seconds) && !subscription.holds()) {
         tracing::warn!(
             queue = %name, subscriber, behind_seconds, ttl_seconds,
             event = "messages_expiring", "it is so far behind that messages are about to expire unread"

@@ -30,6 +30,7 @@ mod finished;
 mod floods;
 mod handovers;
 mod history;
+mod holds;
 mod job_commands;
 mod jobs;
 mod leases;

@@ -73,7 +73,9 @@ mod transport;
 mod trend;
 mod worker;
 
-pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
+#[cfg(test)]
+pub use checkpoint::RELEASES_UNKNOWN_PARTITIONS;
+pub use checkpoint::{CheckpointUpdater, Checkpointed, KeepRules, Subscribed, Unread, WORKER_SUBSCRIBERS, always_holds};
 pub use digest::{Behind, Digest};
 #[cfg(test)]
 pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS, JOB_WAKEUPS, TRUSTS_NAMES};

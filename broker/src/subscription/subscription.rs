@@ -88,6 +88,11 @@ impl Subscription {
     }
 
     #[must_use]
+    /// Whether its unfinished messages outlast the TTL.
+    pub fn holds(&self) -> bool {
+        self.context.holds()
+    }
+
     pub fn reporter(&self) -> &Reporter {
         &self.context.reporter
     }
@@ -184,7 +189,7 @@ impl Subscription {
 
     /// Starts delivering a partition from its stored checkpoint.
     pub fn start(&self, partition: i16, checkpoint: Checkpoint, progress: Progress) {
-        self.context.stored(partition, checkpoint.id);
+        self.context.starts(partition, checkpoint.id);
         let dead_in_a_row = progress.dead_in_a_row;
         let dead_by_task = progress.dead_by_task.clone();
         let resumes = self.resumes.lock();

@@ -136,6 +136,6 @@ impl Backend for HBaseBackend {
     }
 
     fn reconfigured(&self, spec: &QueueSpec) {
-        self.table.policy.set_ttl(spec.ttl_ms);
+        self.table.policy.set_ttl(spec.hold_ms.unwrap_or(spec.ttl_ms));
     }
 }

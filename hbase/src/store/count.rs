@@ -51,7 +51,7 @@ impl<'a> Counter<'a> {
     }
 
     async fn first_row(self, from: MessageId, topics: &[Vec<u8>]) -> Result<Option<(MessageId, i64)>, StoreError> {
-        let (Some(mut range), columns) = (self.range(from, 1), columns(topics)) else { return Ok(None) };
+        let (Some(mut range), columns) = (self.range(from, 1).await?, columns(topics)) else { return Ok(None) };
         loop {
             let page = self.rows.keys(range, &columns).await?;
             if let Some(row) = page.rows.iter().find(|row| self.is_visible(row)) {
@@ -113,13 +113,13 @@ impl<'a> Counter<'a> {
     }
 
     async fn count_each(self, from: MessageId, topics: &[Vec<u8>]) -> Result<u64, StoreError> {
-        let Some(Range { from, to, not_before_ms, .. }) = self.range(from, KEYS_PER_CALL) else { return Ok(0) };
+        let Some(Range { from, to, not_before_ms, .. }) = self.range(from, KEYS_PER_CALL).await? else { return Ok(0) };
         self.rows.count((from, to.successor()), not_before_ms, &columns(topics), |row| self.is_visible(row)).await
     }
 
     async fn add_up(self) -> Result<PartitionStatistics, StoreError> {
         let mut found = PartitionStatistics::default();
-        let Some(mut range) = self.range(MessageId::MIN, KEYS_PER_CALL) else { return Ok(found) };
+        let Some(mut range) = self.range(MessageId::MIN, KEYS_PER_CALL).await? else { return Ok(found) };
         loop {
             let page = self.rows.sizes(range).await?;
             for row in page.rows.iter().filter(|row| self.is_visible(row)) {
@@ -136,9 +136,19 @@ impl<'a> Counter<'a> {
     }
 
     /// The rows from `from` on that may be visible. `None` if the partition never had any.
-    fn range(self, from: MessageId, rows: u32) -> Option<Range> {
-        let (summary, not_before_ms) = (&self.view.summary, Some(self.view.cut_ms).filter(|cut| *cut > 0));
-        Some(Range { from: summary.gone.begin(from), to: summary.last?, rows, not_before_ms })
+    pub(super) async fn range(self, from: MessageId, rows: u32) -> Result<Option<Range>, StoreError> {
+        let View { summary, cutoff, .. } = self.view;
+        let Some(to) = summary.last else { return Ok(None) };
+        let (mut from, not_before_ms) = (summary.gone.begin(from), Some(cutoff.before_ms).filter(|cut| *cut > 0));
+        if cutoff.held_from > to {
+            return Ok(Some(Range { from, to, rows, not_before_ms }));
+        }
+        // A time range would leave out held rows too, so it only finds the end of the expired ones.
+        if from < cutoff.held_from && not_before_ms.is_some() {
+            let unheld = Range { from, to: cutoff.held_from.predecessor(), rows: 1, not_before_ms };
+            from = self.rows.keys(unheld, &columns(&[])).await?.rows.first().map_or(cutoff.held_from, |row| row.id);
+        }
+        Ok(Some(Range { from, to, rows, not_before_ms: None }))
     }
 
     fn is_visible(self, row: &MessageRow) -> bool {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hqueue_storage::engine::View;
+use hqueue_storage::holds::Cutoff;
 use hqueue_storage::store::{Leftover, StoreError, StoredQueue};
 
 use super::count::Counter;
@@ -34,7 +35,7 @@ pub(super) async fn find(shared: &Arc<Shared>, table: TableName) -> Result<Optio
     for partition in 0..partitions {
         let (record, _) = records.remove(&partition).unwrap_or_default();
         let summary = summarize(PartitionRows { table: queue, partition }, record).await?;
-        let view = View { partition, summary, cut_ms: i64::MIN, known: Arc::default() };
+        let view = View { partition, summary, cutoff: Cutoff::NONE, known: Arc::default() };
         let statistics = Counter::new(queue, &view).statistics().await?;
         messages += statistics.messages;
         bytes += statistics.bytes;

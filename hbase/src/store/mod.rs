@@ -147,7 +147,7 @@ impl HBaseStore {
             if marked != Some(identity.incarnation) {
                 marker::write(&self.shared, &table, identity).await?;
             }
-            Ok((identity, TablePolicy::read(&self.shared, &table, spec.ttl_ms).await?))
+            Ok((identity, TablePolicy::read(&self.shared, &table, spec.hold_ms.unwrap_or(spec.ttl_ms)).await?))
         };
         let (identity, policy) = opened.await.map_err(failed("opening a queue in HBase"))?;
         policy.warnings().iter().for_each(|warning| tracing::warn!(queue = spec.name, "{warning}"));
@@ -191,7 +191,7 @@ impl HBaseStore {
                 None if had_table => return Err(missing(table)),
                 None => {
                     let made = TableSpec {
-                        ttl_seconds: options.family_ttl(spec.ttl_ms),
+                        ttl_seconds: options.family_ttl(spec.hold_ms.unwrap_or(spec.ttl_ms)),
                         families: vec![MESSAGE.to_vec(), HEADERS.to_vec(), INDEX.to_vec()],
                         split_keys: split_keys(
                             spec.partitions,

@@ -25,7 +25,7 @@ pub(super) fn put_durability(table: &TTableDescriptor) -> Option<TDurability> {
 #[derive(Debug)]
 pub(super) struct TablePolicy {
     table: WatchedTable,
-    /// The queue's.
+    /// How long the queue needs its rows.
     ttl_ms: AtomicI64,
 }
 

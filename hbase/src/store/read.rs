@@ -12,6 +12,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::engine::{Place, View};
 use hqueue_storage::store::{Block, Cursor, Missing, MissingReason, ReadBatch, StoreError};
 
+use super::count::Counter;
 use super::page::{Page, PartitionRows, Range};
 use super::queue_table::QueueTable;
 use super::rows::{MessageRow, stored};
@@ -23,7 +24,7 @@ struct Numbered<'a> {
 }
 
 pub(super) async fn read(table: &QueueTable, view: &View, from: MessageId, max_bytes: usize) -> Result<ReadBatch, StoreError> {
-    let View { partition, summary, cut_ms, known } = view;
+    let View { partition, summary, cutoff, known } = view;
     let (rows, place) = (PartitionRows { table, partition: *partition }, known.at(from));
     let mut found = Found::new(from, place.map(|place| place.number), view);
     let Some(last) = summary.last.filter(|last| *last >= from) else { return Ok(found.end(from)) };
@@ -32,10 +33,12 @@ pub(super) async fn read(table: &QueueTable, view: &View, from: MessageId, max_b
         return Ok(found.end(last.successor()));
     }
     let in_order = summary.disordered_to.is_none_or(|to| begin >= to);
-    let not_before_ms = in_order.then_some(*cut_ms).filter(|cut| *cut > 0);
-    let page = rows.page(Range { from: begin, to: last, rows: 1, not_before_ms }, summary, max_bytes).await?;
+    let straight_on = place.filter(|place| begin == from && (!in_order || place.before_ms >= 1.max(cutoff.before_ms)));
+    // After a row that is within the TTL, none has expired.
+    let unexpired = if in_order && straight_on.is_none() { Counter::new(table, view).range(begin, 1).await? } else { None };
+    let range = unexpired.unwrap_or(Range { from: begin, to: last, rows: 1, not_before_ms: None });
+    let page = rows.page(range, summary, max_bytes).await?;
     let Some(first) = page.rows.first() else { return Ok(found.end(last.successor())) };
-    let straight_on = place.filter(|place| begin == from && (!in_order || place.before_ms >= 1.max(*cut_ms)));
     let number = match straight_on.map(|place| place.number).or_else(|| number_on(&page, view)) {
         Some(number) => number,
         None => rows.number_of(first.id, summary).await?,

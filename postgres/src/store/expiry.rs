@@ -6,7 +6,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::engine::{Evicted, Position};
 use hqueue_storage::store::MissingReason;
 
-use super::columns::{Id, id, unsigned};
+use super::columns::{Id, column, id, unsigned};
 use super::owner::{Front, Owned, each_owned, with_owner};
 use super::pool::Role;
 use super::queue::Queue;
@@ -21,6 +21,7 @@ struct Span {
     owner: i64,
     from: MessageId,
     last: MessageId,
+    held_from: MessageId,
     end: Position,
 }
 
@@ -28,34 +29,43 @@ struct Span {
 ///
 /// During the grace period after a start, this only stops the expired messages from counting towards the size limit.
 pub(super) async fn expire(queue: &Queue, owned: &Owned, slack_ms: i64, role: Role) -> Result<(), Error> {
-    let (cut_ms, may_delete) = (owned.cut_ms(), owned.spec.may_delete(owned.now()));
+    let now = owned.now();
+    let (cut_ms, may_delete) = (owned.cut_ms(), owned.spec.may_delete(now));
     let spans = each_owned(owned, |partition, held| {
         let (summary, state) = (held.summary(), &held.state);
         let kept_from = summary.gone.begin(MessageId::MIN);
-        let is_due = state.live_bytes() > 0 && state.front.arrival_ms < cut_ms.saturating_sub(slack_ms);
+        let held_from = owned.spec.cutoff(partition, &now).held_from;
+        let is_held = state.held_front.is_some_and(|last| last >= held_from.max(kept_from));
+        let is_due = !is_held && state.live_bytes() > 0 && state.front.arrival_ms < cut_ms.saturating_sub(slack_ms);
         let from = if may_delete { kept_from } else { state.front.from };
         let last = summary.last.filter(|last| *last >= from && (is_due || from < state.front.from))?;
         let end = Position { number: summary.next_number, bytes: summary.bytes };
-        Some(Span { partition, owner: state.id, from, last, end })
+        Some(Span { partition, owner: state.id, from, last, held_from, end })
     });
     if spans.is_empty() {
         return Ok(());
     }
     let sql = format!(
-        "SELECT w.partition, b.* FROM unnest($1::int2[], $2::bytea[], $3::bytea[]) AS w (partition, start, last), LATERAL (
+        "SELECT w.partition, b.* FROM unnest($1::int2[], $2::bytea[], $3::bytea[], $6::bytea[]) AS w (partition, start, last, held),
+         LATERAL (
              SELECT * FROM (
-                 SELECT first_id, number, byte_offset, arrival_ms, row_number() OVER (ORDER BY last_id ROWS UNBOUNDED PRECEDING) AS n
+                 SELECT first_id, last_id, number, byte_offset, arrival_ms,
+                     row_number() OVER (ORDER BY last_id ROWS UNBOUNDED PRECEDING) AS n
                  FROM {} WHERE partition = w.partition AND last_id >= w.start AND last_id <= w.last) blocks
-             WHERE arrival_ms >= $4 OR n > $5 LIMIT 1) b",
+             WHERE arrival_ms >= $4 OR last_id >= w.held OR n > $5 LIMIT 1) b",
         queue.table.name
     );
     for spans in spans.chunks(PARTITIONS_PER_STATEMENT) {
         let partitions: Vec<i16> = spans.iter().map(|span| span.partition).collect();
         let (starts, lasts): (Vec<Id>, Vec<Id>) = spans.iter().map(|span| (Id(span.from), Id(span.last))).unzip();
+        let holds = column(spans, |span| Id(span.held_from));
         let max_blocks = MAX_BLOCKS / i64::try_from(spans.len().div_ceil(10)).unwrap_or(1);
-        let rows = queue.client().query(role, &sql, &[&partitions, &starts, &lasts, &cut_ms, &max_blocks]).await?;
+        let rows = queue.client().query(role, &sql, &[&partitions, &starts, &lasts, &cut_ms, &max_blocks, &holds]).await?;
         for span in spans {
-            let front = match rows.iter().find(|row| row.get::<_, i16>("partition") == span.partition) {
+            let first = rows.iter().find(|row| row.get::<_, i16>("partition") == span.partition);
+            let held_front = first.map(|row| id(row, "last_id")).filter(|last| *last >= span.held_from);
+            with_owner(owned, span.partition, span.owner, |held| held.state.held_front = held_front);
+            let front = match first {
                 Some(row) => Front {
                     from: id(row, "first_id"),
                     position: Position { number: unsigned(row, "number"), bytes: unsigned(row, "byte_offset") },

@@ -34,6 +34,8 @@ pub(super) struct Owner {
     /// The position after `written`.
     pub(super) end: Position,
     pub(super) front: Front,
+    /// The last id of the first block, if that was held. Nothing can expire while it still is.
+    pub(super) held_front: Option<MessageId>,
     /// What `owners` is known to hold.
     pub(super) saved: Saved,
     /// The receipts after [`Saved::receipts_to`].

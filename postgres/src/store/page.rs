@@ -18,11 +18,12 @@ pub(super) const MAX_ROWS: u64 = 1000;
 
 /// The rows of partition `$1` from id `$2` to `$3` that have not expired.
 const VISIBLE: &str = "
-    partition = $1 AND last_id >= $2 AND last_id <= $3 AND arrival_ms >= $4
+    partition = $1 AND last_id >= $2 AND last_id <= $3 AND (arrival_ms >= $4 OR last_id >= $7)
     AND arrival_ms >= ALL(ARRAY(SELECT before_ms FROM unnest($5::bytea[], $6::int8[]) AS step (id, before_ms) WHERE last_id <= id))";
-/// The same if the clock has not stepped back.
+/// The same if neither the clock nor the hold has stepped back.
 const USUALLY_VISIBLE: &str = "
-    partition = $1 AND last_id >= $2 AND last_id <= $3 AND arrival_ms >= $4 AND cardinality($5::bytea[]) = cardinality($6::int8[])";
+    partition = $1 AND last_id >= $2 AND last_id <= $3 AND (arrival_ms >= $4 OR last_id >= $7)
+    AND cardinality($5::bytea[]) = cardinality($6::int8[])";
 
 /// Which blocks of a page have their messages.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +41,7 @@ pub(super) struct Pages<'a> {
 }
 
 impl Pages<'_> {
-    /// Runs the statement that `sql` makes of a `FROM` clause. `more` are the parameters from `$7` on. `max_bytes` is the
+    /// Runs the statement that `sql` makes of a `FROM` clause. `more` are the parameters from `$8` on. `max_bytes` is the
     /// most that it reads.
     pub(super) async fn query(
         self,
@@ -49,15 +50,15 @@ impl Pages<'_> {
         more: Parameters<'_>,
         max_bytes: usize,
     ) -> Result<Vec<Row>, StoreError> {
-        let View { partition, summary, cut_ms, .. } = self.view;
+        let View { partition, summary, cutoff, .. } = self.view;
         let from = summary.gone.begin(from);
         let Some(last) = summary.last.filter(|last| *last >= from) else { return Ok(Vec::new()) };
-        let steps = summary.gone.expired.iter().filter(|step| step.before_ms > *cut_ms);
+        let steps = summary.gone.expired.iter().filter(|step| step.before_ms > cutoff.before_ms || step.to >= cutoff.held_from);
         let (ids, times): (Vec<Id>, Vec<i64>) = steps.map(|step| (Id(step.to), step.before_ms)).unzip();
         let visible = if ids.is_empty() { USUALLY_VISIBLE } else { VISIBLE };
         let sql = sql(&format!("FROM {} WHERE {visible}", self.queue.table.name));
         let (from, last) = (Id(from), Id(last));
-        let usual: Parameters<'_> = &[partition, &from, &last, cut_ms, &ids, &times];
+        let usual: Parameters<'_> = &[partition, &from, &last, &cutoff.before_ms, &ids, &times, &Id(cutoff.held_from)];
         let client = self.queue.client().transferring(max_bytes.min(summary.bytes.try_into().unwrap_or(usize::MAX)));
         self.queue.shared.reads.fetch_add(1, Relaxed);
         client.query(Role::Read, &sql, &[usual, more].concat()).await.map_err(failed("reading from PostgreSQL"))
@@ -82,9 +83,9 @@ impl Pages<'_> {
                 "SELECT * FROM (
                      SELECT *, row_number() OVER w AS n, coalesce(sum(octet_length(body)) OVER w, 0) AS total
                      FROM (SELECT number, byte_offset, arrival_ms, messages, first_id, last_id, topics, {body} AS body
-                           {visible} ORDER BY last_id LIMIT $7) page
+                           {visible} ORDER BY last_id LIMIT $8) page
                      WINDOW w AS (ORDER BY last_id ROWS UNBOUNDED PRECEDING)) page
-                 WHERE n = 1 OR total <= $8"
+                 WHERE n = 1 OR total <= $9"
             )
         };
         let rows = self.query(from, sql, &[&signed(rows.clamp(1, MAX_ROWS)), &signed(max_bytes)], max_bytes).await?;

@@ -89,8 +89,10 @@ impl Sweep {
             return Ok(());
         }
         self.disorder_swept_at = Some(Instant::now());
+        let now = owned.now();
         let disordered = each_owned(owned, |partition, held| {
             let to = held.summary().disordered_to.and(held.summary().last)?;
+            let to = to.min(owned.spec.cutoff(partition, &now).held_from.predecessor());
             Some(Span { partition, owner: held.state.id, from: held.state.garbage_from, to })
         });
         for mut span in disordered {

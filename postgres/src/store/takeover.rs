@@ -115,6 +115,7 @@ fn recover(queue: &Queue, name: &str, row: &Row, replaced: i64) -> Result<Acquir
         (Position { number: unsigned(row, "number"), bytes: unsigned(row, "byte_offset") }, oldest_ms)
     });
     let state = Owner {
+        held_front: None,
         id,
         replaced,
         token: id,

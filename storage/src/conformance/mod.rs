@@ -18,6 +18,7 @@ mod concurrency;
 mod counts;
 mod cursors;
 mod history;
+mod holds;
 mod ids;
 mod lifecycle;
 mod limits;

@@ -88,7 +88,14 @@ impl Broker {
 
 /// Brokers with the same queue of two partitions. The first owns partition 0.
 async fn brokers<const N: usize>(world: &World) -> [Broker; N] {
-    let spec = QueueSpec { name: "orders".to_owned(), uid: Uuid::new_v4(), partitions: 2, ttl_ms: 3_600_000, limit: None };
+    let spec = QueueSpec {
+        name: "orders".to_owned(),
+        uid: Uuid::new_v4(),
+        partitions: 2,
+        ttl_ms: 3_600_000,
+        hold_ms: None,
+        limit: None,
+    };
     let (highest_ms, mut brokers) = (Arc::default(), Vec::new());
     for _ in 0..N {
         let session = Arc::new(Session { highest_ms: Arc::clone(&highest_ms), below_ms: 0.into(), is_expired: false.into() });

@@ -1,7 +1,8 @@
 //! Every case once: from here come the table and the tests of each implementation.
 
 use super::{
-    Case, appends, concurrency, counts, cursors, history, ids, lifecycle, limits, owners, retention, truncation, ttl, waiting,
+    Case, appends, concurrency, counts, cursors, history, holds, ids, lifecycle, limits, owners, retention, truncation, ttl,
+    waiting,
 };
 
 /// Hands the names of all cases to another macro.
@@ -62,6 +63,13 @@ macro_rules! each_conformance_case {
                 a_put_during_a_step_back_keeps_its_ttl,
                 a_start_with_the_clock_ahead_only_hides,
                 nothing_expires_while_expiry_is_held,
+            }
+            holds::{
+                messages_expire_only_below_the_hold,
+                a_hold_removes_nothing_within_the_ttl,
+                a_lower_hold_revives_nothing,
+                a_hold_goes_by_id_and_not_by_arrival,
+                disabled_holds_keep_nothing,
             }
             truncation::{
                 nothing_is_read_after_a_truncation,

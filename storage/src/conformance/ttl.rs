@@ -9,7 +9,7 @@ const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 
 /// What every way of looking at the queue shows must be `wanted`.
-async fn expect(queue: &Queue, wanted: &[MessageId]) {
+pub(super) async fn expect(queue: &Queue, wanted: &[MessageId]) {
     assert_eq!(queue.all(0).await.ids(), wanted);
     if let TailRead::Blocks(blocks) = queue.tail(0, MessageId::MIN) {
         let tail: Vec<MessageId> = blocks.iter().flat_map(|block| super::scan::open_block(block)).map(|m| m.id).collect();

@@ -62,13 +62,22 @@ impl World {
     }
 
     pub async fn queue_with_ttl(&self, partitions: i16, ttl_ms: i64) -> Queue {
-        self.open(QueueSpec { name: "orders".to_owned(), uid: Uuid::new_v4(), partitions, ttl_ms, limit: None }).await
+        self.open(QueueSpec { name: "orders".to_owned(), uid: Uuid::new_v4(), partitions, ttl_ms, hold_ms: None, limit: None })
+            .await
     }
 
     /// A new queue of a TTL of a day that may have so many bytes.
     pub async fn queue_with_limit(&self, partitions: i16, limit: SizeLimit) -> Queue {
         let ttl_ms = 24 * 3_600_000;
-        self.open(QueueSpec { name: "orders".to_owned(), uid: Uuid::new_v4(), partitions, ttl_ms, limit: Some(limit) }).await
+        self.open(QueueSpec {
+            name: "orders".to_owned(),
+            uid: Uuid::new_v4(),
+            partitions,
+            ttl_ms,
+            hold_ms: None,
+            limit: Some(limit),
+        })
+        .await
     }
 
     pub async fn open(&self, spec: QueueSpec) -> Queue {

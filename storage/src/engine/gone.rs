@@ -3,6 +3,7 @@
 
 use hqueue_protocol::id::MessageId;
 
+use crate::holds::Cutoff;
 use crate::store::MissingReason;
 
 /// Only a clock that steps back repeatedly leaves more than one step.
@@ -55,15 +56,16 @@ impl Gone {
         }
     }
 
-    /// Why a message is gone, given that those that arrived before `cut_ms` have expired.
-    pub(super) fn why(&self, id: MessageId, arrival_ms: i64, cut_ms: i64) -> Option<MissingReason> {
+    /// Why a message is gone, if it is.
+    pub(super) fn why(&self, id: MessageId, arrival_ms: i64, cutoff: Cutoff) -> Option<MissingReason> {
         if self.truncated.is_some_and(|truncated| id <= truncated.to) {
             return Some(MissingReason::Truncated);
         }
         if let Some(evicted) = self.evicted.filter(|evicted| id <= evicted.to) {
             return Some(evicted.why);
         }
-        let is_expired = arrival_ms < cut_ms || self.expired.iter().any(|step| id <= step.to && arrival_ms < step.before_ms);
+        let is_expired =
+            cutoff.covers(id, arrival_ms) || self.expired.iter().any(|step| id <= step.to && arrival_ms < step.before_ms);
         is_expired.then_some(MissingReason::Expired)
     }
 
@@ -102,11 +104,11 @@ mod tests {
         let mut gone = Gone::default();
         gone.note_expired(id(10), 500);
         gone.note_expired(id(20), 50);
-        assert_eq!(gone.why(id(10), 499, 0), Some(MissingReason::Expired));
-        assert_eq!(gone.why(id(11), 499, 0), None);
-        assert_eq!(gone.why(id(11), 49, 0), Some(MissingReason::Expired));
-        assert_eq!(gone.why(id(21), 49, 0), None);
-        assert_eq!(gone.why(id(21), 49, 50), Some(MissingReason::Expired));
+        assert_eq!(gone.why(id(10), 499, Cutoff::NONE), Some(MissingReason::Expired));
+        assert_eq!(gone.why(id(11), 499, Cutoff::NONE), None);
+        assert_eq!(gone.why(id(11), 49, Cutoff::NONE), Some(MissingReason::Expired));
+        assert_eq!(gone.why(id(21), 49, Cutoff::NONE), None);
+        assert_eq!(gone.why(id(21), 49, Cutoff { before_ms: 50, ..Cutoff::NONE }), Some(MissingReason::Expired));
     }
 
     #[test]
@@ -114,6 +116,6 @@ mod tests {
         let mut gone = Gone::default();
         (0..100).for_each(|n| gone.note_expired(id(n), 1000 - n));
         assert_eq!(gone.expired.len(), MAX_STEPS);
-        assert_eq!(gone.why(id(99), 900, 0), Some(MissingReason::Expired));
+        assert_eq!(gone.why(id(99), 900, Cutoff::NONE), Some(MissingReason::Expired));
     }
 }

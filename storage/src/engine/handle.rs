@@ -13,6 +13,7 @@ use crate::HistoryTable;
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::{DelayTable, WaitingTable};
 use crate::expiry::GuardedTime;
+use crate::holds::Holds;
 use crate::live_spec::FormerTtl;
 use crate::store::{
     Append, Backlog, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError, TailRead,
@@ -65,7 +66,7 @@ impl<B: Backend> QueueStore for Handle<B> {
     }
 
     fn read_tail(&self, partition: i16, from: MessageId, max_bytes: usize) -> Result<TailRead, StoreError> {
-        self.0.partitions.reading(partition, |held, cut_ms| held.tail.read(&held.summary, from, max_bytes, cut_ms))
+        self.0.partitions.reading(partition, |held, cutoff| held.tail.read(&held.summary, from, max_bytes, cutoff))
     }
 
     fn read(&self, partition: i16, from: Cursor, max_bytes: usize) -> BoxFuture<'_, Result<ReadBatch, StoreError>> {
@@ -107,6 +108,10 @@ impl<B: Backend> QueueStore for Handle<B> {
 
     fn keep_from(&self, partition: i16, from: MessageId) -> Result<(), StoreError> {
         self.0.partitions.check(partition).map(|()| self.0.partitions.limit.keep_from(partition, from))
+    }
+
+    fn holds(&self) -> Arc<Holds> {
+        Arc::clone(&self.0.spec().holds)
     }
 
     fn set_share(&self, partitions: i16) {

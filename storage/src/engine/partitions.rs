@@ -12,6 +12,7 @@ use super::size_limit::LimitInputs;
 use super::{Partition, PartitionState, Pending, Summary, View};
 use crate::dedup::{Receipt, ReceiptTable};
 use crate::expiry::GuardedTime;
+use crate::holds::Cutoff;
 use crate::live_spec::LiveSpec;
 use crate::per_partition::PerPartition;
 use crate::store::{QueueSpec, StoreError};
@@ -68,7 +69,7 @@ impl<S: PartitionState> Partitions<S> {
         self.context.now()
     }
 
-    /// Messages that arrived before this time have expired.
+    /// Messages that arrived before this time are past the TTL.
     pub fn cut_ms(&self) -> i64 {
         self.spec.cutoff_ms(&self.now())
     }
@@ -82,23 +83,24 @@ impl<S: PartitionState> Partitions<S> {
     }
 
     /// Like `with`, for a reader, who also gets the expiry cutoff. What it sees expired stays gone if the clock steps back.
-    pub(super) fn reading<R>(&self, partition: i16, read: impl FnOnce(&Partition<S>, i64) -> R) -> Result<R, StoreError> {
+    pub(super) fn reading<R>(&self, partition: i16, read: impl FnOnce(&Partition<S>, Cutoff) -> R) -> Result<R, StoreError> {
         self.check(partition)?;
         let now = self.now();
-        let cut_ms = self.spec.cutoff_ms(&now);
+        let cutoff = self.spec.cutoff(partition, &now);
+        let may_delete = cutoff.before_ms > 0 && cutoff.held_from > MessageId::MIN && self.spec.may_delete(now);
         self.with(partition, |held| {
-            if let Some(last) = held.summary.last.filter(|_| cut_ms > 0 && self.spec.may_delete(now)) {
-                held.summary.gone.note_expired(last, cut_ms);
+            if let Some(last) = held.summary.last.filter(|_| may_delete) {
+                held.summary.gone.note_expired(last.min(cutoff.held_from.predecessor()), cutoff.before_ms);
             }
-            read(held, cut_ms)
+            read(held, cutoff)
         })
     }
 
     pub(super) fn view(&self, partition: i16) -> Result<View, StoreError> {
-        self.reading(partition, |held, cut_ms| View {
+        self.reading(partition, |held, cutoff| View {
             partition,
             summary: held.summary.clone(),
-            cut_ms,
+            cutoff,
             known: Arc::clone(&held.known),
         })
     }

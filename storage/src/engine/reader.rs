@@ -20,8 +20,8 @@ pub(super) struct Reader<'a, B: Backend> {
 
 impl<B: Backend> Reader<'_, B> {
     pub(super) async fn read(self, from: MessageId, max_bytes: usize) -> Result<ReadBatch, StoreError> {
-        let cached = self.partitions.reading(self.partition, |held, cut_ms| {
-            let TailRead::Blocks(blocks) = held.tail.read(&held.summary, from, max_bytes, cut_ms) else { return None };
+        let cached = self.partitions.reading(self.partition, |held, cutoff| {
+            let TailRead::Blocks(blocks) = held.tail.read(&held.summary, from, max_bytes, cutoff) else { return None };
             let last = blocks.last()?;
             let (next, at_end) = (last.last.successor(), held.summary.last == Some(last.last));
             held.known.note(next, Place { number: last.number + u64::from(last.count), before_ms: last.arrival_ms });
@@ -64,7 +64,7 @@ impl<B: Backend> Reader<'_, B> {
     }
 
     fn cached(&self, from: MessageId) -> Result<Option<Vec<Arc<Block>>>, StoreError> {
-        self.partitions.reading(self.partition, |held, cut_ms| held.tail.all_from(&held.summary, from, cut_ms))
+        self.partitions.reading(self.partition, |held, cutoff| held.tail.all_from(&held.summary, from, cutoff))
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use hqueue_protocol::id::MessageId;
 
 use super::Summary;
+use crate::holds::Cutoff;
 use crate::store::{Block, TailRead};
 use crate::tails::shrink_list;
 
@@ -36,7 +37,7 @@ impl TailCache {
         shrink_list(&mut self.blocks);
     }
 
-    pub(super) fn read(&self, summary: &Summary, from: MessageId, max_bytes: usize, cut_ms: i64) -> TailRead {
+    pub(super) fn read(&self, summary: &Summary, from: MessageId, max_bytes: usize, cutoff: Cutoff) -> TailRead {
         if summary.last.is_none_or(|last| last < from) {
             return TailRead::End;
         }
@@ -46,7 +47,7 @@ impl TailCache {
         let (mut blocks, mut bytes) = (Vec::new(), 0usize);
         for block in self.starting_at(from) {
             bytes = bytes.saturating_add(block.byte_len());
-            let is_gone = summary.gone.why(block.last, block.arrival_ms, cut_ms).is_some();
+            let is_gone = summary.gone.why(block.last, block.arrival_ms, cutoff).is_some();
             if is_gone || (!blocks.is_empty() && bytes > max_bytes) {
                 break;
             }
@@ -57,12 +58,12 @@ impl TailCache {
     }
 
     /// The visible blocks from `from` on, if all of them are cached.
-    pub(super) fn all_from(&self, summary: &Summary, from: MessageId, cut_ms: i64) -> Option<Vec<Arc<Block>>> {
+    pub(super) fn all_from(&self, summary: &Summary, from: MessageId, cutoff: Cutoff) -> Option<Vec<Arc<Block>>> {
         let from = summary.gone.begin(from);
         if summary.last.is_none_or(|last| last < from) {
             return Some(Vec::new());
         }
-        let is_gone = |block: &Block| summary.gone.why(block.last, block.arrival_ms, cut_ms).is_some();
+        let is_gone = |block: &Block| summary.gone.why(block.last, block.arrival_ms, cutoff).is_some();
         // If the first cached block is gone, so is everything before it.
         let is_whole = from >= self.from || (summary.disordered_to.is_none() && self.blocks.front().is_some_and(|b| is_gone(b)));
         is_whole.then(|| self.starting_at(from).filter(|block| !is_gone(block)).cloned().collect())

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hqueue_protocol::id::MessageId;
 
 use super::{Gone, Known, Search};
+use crate::holds::Cutoff;
 use crate::store::{Committed, MissingReason};
 
 /// What an owner hands to the next one. It outlives the partition's messages.
@@ -42,8 +43,7 @@ impl Summary {
 pub struct View {
     pub partition: i16,
     pub summary: Summary,
-    /// Messages that arrived before this time have expired.
-    pub cut_ms: i64,
+    pub cutoff: Cutoff,
     pub known: Arc<Known>,
 }
 
@@ -51,18 +51,18 @@ impl View {
     /// Why a stored message must not be returned.
     #[must_use]
     pub fn hides(&self, id: MessageId, arrival_ms: i64) -> Option<MissingReason> {
-        self.summary.gone.why(id, arrival_ms, self.cut_ms)
+        self.summary.gone.why(id, arrival_ms, self.cutoff)
     }
 
     /// An earlier search whose first message is still the first that this view shows.
     #[must_use]
     pub fn recall(&self, from: MessageId, topics: &[Vec<u8>]) -> Option<Search> {
-        let search = self.known.searches.recall(from, topics, self.cut_ms)?;
+        let search = self.known.searches.recall(from, topics, self.cutoff)?;
         let is_hidden = search.first.is_some_and(|(id, arrival_ms)| self.hides(id, arrival_ms).is_some());
         (Some(search.to) <= self.summary.last && !is_hidden).then_some(search)
     }
 
     pub fn remember(&self, from: MessageId, topics: &[Vec<u8>], search: Search) {
-        self.known.searches.remember(from, topics, self.cut_ms, search);
+        self.known.searches.remember(from, topics, self.cutoff, search);
     }
 }

@@ -34,6 +34,7 @@ use crate::backup::PinnedFile;
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::{DelayTable, WaitingTable};
 use crate::expiry::GuardedTime;
+use crate::holds::Holds;
 use crate::live_spec::{FormerTtl, LiveSpec};
 use crate::log::layout::ending::Ending;
 use crate::round::Completion;
@@ -83,7 +84,7 @@ impl QueueLog {
     /// Deletes the history of the messages that have gone. Blocks.
     fn sweep_history(&self, history: &LocalHistory) {
         let have_gone = |partition, message_ms| self.is_trimmed(partition, message_ms) || self.has_expired(partition, message_ms);
-        history.sweep(&have_gone, self.state.expiry().before_ms);
+        history.sweep(&have_gone, self.state.overdue().before_ms);
     }
 
     /// Whether all messages up to and including this timestamp are trimmed.
@@ -95,9 +96,9 @@ impl QueueLog {
 
     /// Messages expire by their arrival, which can be later than their id says, so the log has the last word. Blocks.
     fn has_expired(&self, partition: i16, message_ms: i64) -> bool {
-        let expiry = self.state.expiry();
+        let overdue = self.state.overdue();
         let starts_later = |found: PartitionStatistics| found.first.is_none_or(|first| first.timestamp > message_ms);
-        expiry.may_delete && expiry.covers(message_ms) && self.counter.statistics(partition).is_ok_and(starts_later)
+        overdue.may_delete && message_ms < overdue.before_ms && self.counter.statistics(partition).is_ok_and(starts_later)
     }
 
     /// Runs a blocking read on the read pool.
@@ -332,6 +333,10 @@ impl QueueStore for QueueHandle {
         Ok(())
     }
 
+    fn holds(&self) -> Arc<Holds> {
+        Arc::clone(&self.log().state.spec.holds)
+    }
+
     fn set_share(&self, partitions: i16) {
         self.log().committer.set_share(partitions);
     }
@@ -426,7 +431,7 @@ impl QueueStore for QueueHandle {
     }
 
     fn may_delete_expired(&self) -> bool {
-        self.log().state.expiry().may_delete
+        self.log().state.overdue().may_delete
     }
 
     fn write_failure(&self) -> Option<String> {

@@ -19,6 +19,7 @@ use super::table::{MemoryTable, TableRows};
 use crate::HistoryTable;
 use crate::delayed::{DelayTable, WaitingTable};
 use crate::expiry::GuardedTime;
+use crate::holds::Holds;
 use crate::store::{
     Append, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
     TailRead, WhenFull,
@@ -71,6 +72,7 @@ pub(super) struct MemoryQueue {
     shared: Arc<Shared>,
     /// What is still needed, by partition.
     kept: Mutex<BTreeMap<i16, MessageId>>,
+    holds: Arc<Holds>,
     /// So many of the partitions are here.
     share: AtomicI16,
 }
@@ -78,7 +80,8 @@ pub(super) struct MemoryQueue {
 impl MemoryQueue {
     pub(super) fn new(spec: QueueSpec, data: Arc<QueueData>, listener: Arc<dyn CommitListener>, shared: Arc<Shared>) -> Self {
         let share = AtomicI16::new(spec.partitions);
-        Self { spec, data, listener, shared, kept: Mutex::default(), share }
+        let holds = Arc::new(Holds::new(spec.hold_ms.is_some()));
+        Self { spec, data, listener, shared, kept: Mutex::default(), holds, share }
     }
 
     /// Works on one partition under the lock, after what has expired by now is gone.
@@ -98,7 +101,7 @@ impl MemoryQueue {
         let state = all.entry(partition).or_default();
         // Under the lock, so that arrival times of neighbours stand in the order of their ids while the clock goes forward.
         let now_ms = self.shared.clock.now_ms();
-        let expired = state.expire(self.shared.now(), self.spec.ttl_ms);
+        let expired = state.expire(self.shared.now(), self.spec.ttl_ms, self.holds.get(partition));
         self.shared.counters.expired_messages.fetch_add(expired, Relaxed);
         Ok(work(state, now_ms))
     }
@@ -117,7 +120,8 @@ impl MemoryQueue {
     fn make_room(&self, all: &mut BTreeMap<i16, Partition>, put_bytes: u64) -> Result<(), StoreError> {
         let Some(limit) = self.spec.limit else { return Ok(()) };
         let now = self.shared.now();
-        let expired = all.values_mut().map(|partition| partition.expire(now, self.spec.ttl_ms)).sum();
+        let expired =
+            all.iter_mut().map(|(number, partition)| partition.expire(now, self.spec.ttl_ms, self.holds.get(*number))).sum();
         self.shared.counters.expired_messages.fetch_add(expired, Relaxed);
         let limit_bytes = limit.share(self.share.load(Relaxed), self.spec.partitions);
         let kept = self.kept.lock();
@@ -195,6 +199,7 @@ impl QueueStore for MemoryQueue {
 
     fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
         let queue = Self::new(self.spec.clone(), Arc::clone(&self.data), Arc::clone(&self.listener), Arc::clone(&self.shared));
+        let queue = Self { holds: self.holds(), ..queue };
         let cutoff = move |partition| queue.with(partition, |state, _| state.gone_before_ms());
         Some(Arc::new(MemoryHistory::new(Arc::clone(&self.data.history), cutoff)))
     }
@@ -207,6 +212,10 @@ impl QueueStore for MemoryQueue {
         self.check(partition)?;
         self.kept.lock().insert(partition, from);
         Ok(())
+    }
+
+    fn holds(&self) -> Arc<Holds> {
+        Arc::clone(&self.holds)
     }
 
     fn set_share(&self, partitions: i16) {

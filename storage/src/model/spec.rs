@@ -11,8 +11,11 @@ pub struct QueueSpec {
     pub uid: Uuid,
     /// 1 to 32,767.
     pub partitions: i16,
-    /// A message older than this is never returned. Milliseconds.
+    /// A message older than this is never returned, unless it is held. Milliseconds.
     pub ttl_ms: i64,
+    /// Set if the queue starts with its [holds](crate::holds) enabled. A database that deletes by age on its own does so at this age,
+    /// instead of the TTL.
+    pub hold_ms: Option<i64>,
     /// How large the queue may become. `None`: as large as the disk.
     pub limit: Option<SizeLimit>,
 }

@@ -17,7 +17,8 @@ fn connect(tail_bytes: usize) -> (Database, Arc<dyn MessageStore>) {
 }
 
 async fn open(store: &dyn MessageStore, name: &str) -> Queue {
-    let spec = QueueSpec { name: name.to_owned(), uid: Uuid::new_v4(), partitions: 1, ttl_ms: 3_600_000, limit: None };
+    let spec =
+        QueueSpec { name: name.to_owned(), uid: Uuid::new_v4(), partitions: 1, ttl_ms: 3_600_000, hold_ms: None, limit: None };
     Queue::open(store, spec).await.unwrap()
 }
 

@@ -134,6 +134,11 @@ impl AccessControl {
         self.check_rule(context, Rule::Queue(Action::Produce, queue.as_bytes()))
     }
 
+    /// Fails unless it may create the queue.
+    pub fn check_admin(&self, context: RequestContext, queue: &[u8]) -> Result<(), Refusal> {
+        self.check_rule(context, Rule::Queue(Action::Admin, queue))
+    }
+
     /// Fails unless it may take this action as one of the queue's subscribers.
     pub fn check_subscriber(
         &self,

@@ -5,6 +5,7 @@ pub mod attempts;
 pub(super) mod backup;
 pub mod cluster;
 mod compression;
+pub mod declarations;
 pub mod definitions;
 pub mod delayed;
 pub mod delayed_jobs;

@@ -70,6 +70,17 @@ impl QueueAdmin {
             }
             return Ok(notices);
         }
+        self.create_new(name, record).await.map(|()| notices)
+    }
+
+    /// Like [`create`](Self::create), with the values of an application's code.
+    pub(super) async fn create_declared(&self, spec: &TQueueSpec) -> Result<Vec<String>, Refusal> {
+        let (name, mut record, notices) = self.check(spec).await?;
+        record.origins.attribute_to_code();
+        self.create_new(name.as_str(), record).await.map(|()| notices)
+    }
+
+    async fn create_new(&self, name: &str, record: QueueRecord) -> Result<(), Refusal> {
         if self.broker.metadata.queue(name).await?.is_some() {
             return Err(queue_exists(name));
         }
@@ -81,7 +92,7 @@ impl QueueAdmin {
         let (of_queue, of_letters) = tokio::join!(self.leftovers.check_absent(name), self.leftovers.check_absent(&letters));
         of_queue.and(of_letters)?;
         create_queue(&self.broker.registry, &self.broker.metadata, self.broker.router.placement(), name, record).await?;
-        Ok(notices)
+        Ok(())
     }
 
     /// Adopts the data of a queue and of its dead-letter queue, whichever has no record. A failure never deletes data.

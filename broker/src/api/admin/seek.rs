@@ -166,6 +166,7 @@ impl Seeks {
             // A handover waits for this guard.
             let Some(guard) = queue.ownership.enter(partition) else { continue };
             let mut id = queue.checkpoint_at(partition, &position)?;
+            queue.settle_expiry(partition, id).await?;
             if prefix == BACKWARD_ONLY {
                 // The caller asks again, by when the worker has usually started.
                 let Some(worker) = queue.worker(name, partition) else { continue };

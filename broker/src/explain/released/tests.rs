@@ -37,7 +37,14 @@ impl Fixture {
 
     async fn open(dir: tempfile::TempDir, clock: Arc<ManualClock>, has_history: bool, session: &str) -> Self {
         let store = SegmentStore::open(StoreOptions::new(dir.path()), Arc::clone(&clock) as _, Arc::new(RealDisk)).unwrap();
-        let spec = QueueSpec { name: "q".to_owned(), uid: Uuid::from_u128(1), partitions: 1, ttl_ms: TTL_MS, limit: None };
+        let spec = QueueSpec {
+            name: "q".to_owned(),
+            uid: Uuid::from_u128(1),
+            partitions: 1,
+            ttl_ms: TTL_MS,
+            hold_ms: None,
+            limit: None,
+        };
         let queue = Queue::open(&store, spec.clone()).await.unwrap();
         let coordinator = EmbeddedCoordinator::open(Arc::new(RealDisk), &dir.path().join(session)).unwrap();
         let lease = Lease::new(&coordinator);

@@ -93,7 +93,7 @@ impl Clock for PausedClock {
     }
 
     fn monotonic_ms(&self) -> i64 {
-        self.now_ms()
+        Moment::steady().0
     }
 }
 

@@ -7,5 +7,7 @@ mod updater;
 
 pub use pacing::Urgency;
 pub use state::{CheckpointState, Commit, Past};
-pub use unread::{Readers, Unread};
+#[cfg(test)]
+pub use unread::RELEASES_UNKNOWN_PARTITIONS;
+pub use unread::{KeepRules, Subscribed, Unread, WORKER_SUBSCRIBERS, always_holds};
 pub use updater::{CheckpointUpdater, Checkpointed, Write};

@@ -144,13 +144,6 @@ impl TaskHealths {
         self.tasks.values().any(|health| health.failing_since.is_some())
     }
 
-    /// Whether some task's limit may be sparing jobs that the subscriber's would not, because another task has succeeded meanwhile.
-    pub fn spares_jobs(&self, subscriber: &FailureStreak, now: Instant) -> bool {
-        let fails_alone =
-            |health: &TaskHealth| health.failing_since.is_some() && health.failing_since < subscriber.last_success();
-        self.is_enabled && self.tasks.values().any(|health| fails_alone(health) && !health.streak.has_room(now))
-    }
-
     /// The failing tasks whose own streak, or the subscriber's, has no room for another job.
     pub fn at_limit(&self, subscriber: &FailureStreak, now: Instant) -> BTreeSet<TopicId> {
         let failing = self.tasks.iter().filter(|(_, health)| self.is_enabled && health.failing_since.is_some());

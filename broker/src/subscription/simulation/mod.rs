@@ -45,8 +45,8 @@ use crate::explain::state_of;
 use crate::memory::DeliveryBudget;
 use crate::partition::{CommitWaiters, TopicFilter};
 use crate::subscription::{
-    BrokerParts, CheckpointUpdater, Checkpointed, Commands, EndpointSpec, QueueParts, Readers, RecordTable, Subscription,
-    SubscriptionState, Takes, Unread,
+    BrokerParts, CheckpointUpdater, Checkpointed, Commands, EndpointSpec, KeepRules, QueueParts, RecordTable, Subscribed,
+    Subscription, SubscriptionState, Takes, Unread,
 };
 use crate::tasks::TaskScope;
 
@@ -142,15 +142,16 @@ impl Simulation {
         let waiters = CommitWaiters::new(self.partitions, scope.clone());
         let uid = uuid::Uuid::from_u128(7);
         let ttl_ms = self.world.ttl_ms.load(Ordering::Relaxed);
-        let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: self.partitions, ttl_ms, limit: None };
+        let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: self.partitions, ttl_ms, hold_ms: None, limit: None };
         let store = self.store.open_queue(spec, Arc::clone(&waiters) as Arc<_>).await.unwrap();
         let ownership = Arc::new(Ownership::new(Lease::new(&incarnation), self.partitions));
         for partition in 0..self.partitions {
             ownership.claimed(partition, 1);
         }
-        let unread = Arc::new(Unread::new(Arc::clone(&store)));
-        let readers = |p| (p, Readers::from([(NAME, self.node(p).id.successor())]));
-        unread.seen(&(0..self.partitions).map(readers).collect(), unread.stamp(), |_| false);
+        let unread = Arc::new(Unread::new(Arc::clone(&store), false));
+        let ours: Vec<i16> = (0..self.partitions).collect();
+        let checkpoints = OneSubscriber(ours.iter().map(|partition| self.node(*partition).id).collect());
+        unread.seen(unread.stamp(), KeepRules::default(), &ours, [].into(), &checkpoints);
         let parts = BrokerParts {
             hold_delivery: false,
             footprint: crate::memory::Footprint::new(hqueue_budget::Budget::new(usize::MAX, crate::memory::Share::All)),
@@ -480,4 +481,25 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
 fn on_own_clock<T>(what: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(what)
+}
+
+/// The checkpoint in each partition, of a subscriber that holds nothing.
+struct OneSubscriber(Vec<MessageId>);
+
+impl Subscribed for OneSubscriber {
+    fn names(&self) -> impl Iterator<Item = &str> {
+        [NAME].into_iter()
+    }
+
+    fn always_holds(&self, _: &str) -> Option<bool> {
+        Some(false)
+    }
+
+    fn first_unread(&self, _: &str, partition: i16) -> Option<MessageId> {
+        self.0.get(usize::from(partition.unsigned_abs())).map(|id| id.successor())
+    }
+
+    fn is_changing(&self, _: &str) -> bool {
+        false
+    }
 }

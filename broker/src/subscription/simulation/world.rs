@@ -315,6 +315,10 @@ impl Retention for Incarnation {
         true
     }
 
+    fn is_held_by(&self, _: &str, _: &hqueue_metadata::SubscriptionConfig) -> bool {
+        false
+    }
+
     fn ttl_ms(&self) -> i64 {
         self.world.ttl_ms.load(Ordering::Relaxed)
     }

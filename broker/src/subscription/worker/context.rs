@@ -29,6 +29,9 @@ pub trait Retention: Debug + Send + Sync {
 
     fn ttl_ms(&self) -> i64;
 
+    /// Whether this subscriber's unfinished messages outlast the TTL.
+    fn is_held_by(&self, subscriber: &str, options: &SubscriptionConfig) -> bool;
+
     /// Whether messages can also be dropped before their time.
     fn has_size_limit(&self) -> bool;
 }
@@ -81,6 +84,21 @@ impl WorkerContext {
 
     pub fn filter(&self) -> TopicFilter {
         self.filter.lock().clone()
+    }
+
+    /// Whether its unfinished messages outlast the TTL.
+    pub fn holds(&self) -> bool {
+        self.retention.is_held_by(&self.reporter.name, &self.options())
+    }
+
+    /// How long it takes until an unfinished message expires.
+    pub(super) fn time_left(&self, id: MessageId) -> Duration {
+        if self.holds() { Duration::MAX } else { self.retention.time_left(id) }
+    }
+
+    /// Tells retention that a worker starts from the stored checkpoint at `id`.
+    pub fn starts(&self, partition: i16, id: MessageId) {
+        self.unread.starts(partition, &self.reporter.name, id.successor());
     }
 
     /// Tells retention that a checkpoint at `id` is stored.

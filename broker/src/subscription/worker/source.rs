@@ -166,7 +166,7 @@ impl Source for SubscriptionWorker {
             exchange.topic = batch.first_topic();
         }
         let listed = if reply == Reply::All { 0 } else { batch.free_bodies().len() };
-        let time_left = if reply == Reply::All { Duration::MAX } else { self.context.retention.time_left(first) };
+        let time_left = if reply == Reply::All { Duration::MAX } else { self.context.time_left(first) };
         if !is_redelivery && let Some(error) = outcome.error() {
             reporter.note_error(error);
         }
@@ -203,9 +203,6 @@ impl Source for SubscriptionWorker {
             state.note_consumed(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
             let event = Event::Completed { call, reply, error, time_left, task: task.unwrap_or_default() };
             state.handle_with(event, Circumstances::Call(&mut report));
-            if matches!(reply, Reply::Failed(failure) if failure.is_spared) {
-                state.expiry.review_give_up();
-            }
             let has_failed = is_attempt && !is_redelivery && matches!(reply, Reply::Failed(_) | Reply::Rejected);
             let after = if has_failed { state.delivery.details().state_of(first) } else { None };
             let is_dead = after == Some(MessageState::DeadLettering) && reply != Reply::Rejected && !state.is_closed();

@@ -72,7 +72,7 @@ impl SubscriptionWorker {
         if self.is_resting() {
             return Summary { discards: self.discards(), ..Summary::default() };
         }
-        self.lock().summary(lists_keys, |id| self.context.retention.time_left(id), Instant::now())
+        self.lock().summary(lists_keys, |id| self.context.time_left(id), Instant::now())
     }
 
     /// The delivery status of a message, as far as memory knows it.

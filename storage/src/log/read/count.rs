@@ -107,7 +107,7 @@ impl Counter {
         from: MessageId,
         mut visit: impl FnMut(&mut Walk<'_>, &PartitionMark, &BlockHeader, LogPosition) -> io::Result<bool>,
     ) -> io::Result<()> {
-        let expiry = self.log.expiry();
+        let expiry = self.log.expiry(partition);
         let mark = self.log.visible_mark(partition, expiry);
         let from = mark.trim.last.map_or(from, |last| from.max(last.successor()));
         if mark.committed.last.is_none_or(|last| from > last) {
@@ -117,7 +117,9 @@ impl Counter {
         loop {
             match walk.next_block()? {
                 Met::Block { header, .. } if header.last < from => {}
-                Met::Block { header, .. } if expiry.covers(header.arrival_ms) => self.log.note_expired(&header, expiry),
+                Met::Block { header, .. } if expiry.covers(header.last, header.arrival_ms) => {
+                    self.log.note_expired(&header, expiry)
+                }
                 Met::Block { header, at } if visit(&mut walk, &mark, &header, at)? => {}
                 Met::Gap { .. } | Met::SegmentEnd { .. } => {}
                 Met::Block { .. } | Met::End => return Ok(()),
@@ -190,10 +192,10 @@ impl Counter {
 
     /// `None` if the tail cache does not reach back to the position.
     fn count_in_tail(&self, Query { partition, from, topics }: &Query, budget: u64) -> Option<Backlog> {
-        let (expiry, last_step) = (self.log.expiry(), self.log.last_step());
+        let (expiry, last_step) = (self.log.expiry(*partition), self.log.last_step());
         let partition = self.log.partition(*partition)?;
         let (mut blocks, mut rest) = (Vec::new(), 0);
-        for entry in partition.tail_from(*from)?.filter(|entry| !expiry.covers(entry.block.arrival_ms)) {
+        for entry in partition.tail_from(*from)?.filter(|entry| !expiry.covers(entry.block.last, entry.block.arrival_ms)) {
             blocks.push(Arc::clone(&entry.block));
             if topics.is_empty() && entry.at >= last_step {
                 rest = partition.mark.committed.next_number.saturating_sub(entry.block.number + u64::from(entry.block.count));

@@ -106,14 +106,14 @@ impl LogReader {
         if self.log.partition(partition).is_none_or(|partition| partition.mark.committed.last < Some(from)) {
             return TailRead::End;
         }
-        let expiry = self.log.expiry();
-        let is_expired = |block: &Block| expiry.covers(block.arrival_ms);
+        let expiry = self.log.expiry(partition);
+        let is_expired = |block: &Block| expiry.covers(block.last, block.arrival_ms);
         self.log.partition(partition).map_or(TailRead::End, |partition| partition.read_tail(from, max_bytes, is_expired))
     }
 
     /// Reads from memory, if the position is there.
     pub(super) fn read_from_tail(&self, number: i16, from: MessageId, max_bytes: usize) -> Option<ReadBatch> {
-        let expiry = self.log.expiry();
+        let expiry = self.log.expiry(number);
         let mut reading = Reading::new(Cursor::at(from), max_bytes);
         let mut partition = self.log.partition(number)?;
         let mark = partition.mark;
@@ -124,7 +124,7 @@ impl LogReader {
         let mut expired = Vec::new();
         for entry in partition.tail_from(from)? {
             let block = &entry.block;
-            if expiry.covers(block.arrival_ms) {
+            if expiry.covers(block.last, block.arrival_ms) {
                 reading.miss(MissingReason::Expired, count_matching(&block.parts, from, &[]));
                 reading.pass(block.last, entry.at);
                 let number = block.number + u64::from(block.count);
@@ -150,7 +150,7 @@ impl LogReader {
         }
         self.log.swap_read_cold(true);
         let access = if topics.is_empty() { Access::Bodies } else { Access::Headers };
-        let expiry = self.log.expiry();
+        let expiry = self.log.expiry(number);
         let (mark, mut reading, walk) = loop {
             let mark = self.log.visible_mark(number, expiry);
             let mut reading = Reading::new(from, max_bytes);
@@ -233,7 +233,7 @@ impl LogReader {
         if header.last < reading.batch.next.from {
             return Ok(true);
         }
-        if expiry.covers(header.arrival_ms) {
+        if expiry.covers(header.last, header.arrival_ms) {
             reading.miss(MissingReason::Expired, walk.count_from(header, at, reading.from)?);
             reading.pass(header.last, at);
             self.log.note_expired(header, expiry);

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::health::{Failure, Health};
-use self::partition::{Expiry, Partition};
+use self::partition::{Expiry, HeldMessage, Overdue, Partition};
 use super::cache::open_files::FileKey;
 use super::cache::source::Source;
 use super::format::block::BlockHeader;
@@ -24,6 +24,7 @@ use super::recover::recovery::Recovered;
 use super::shared::compressor::Compressor;
 use super::shared::{LogTail, Shared};
 use crate::disk::DiskFile;
+use crate::holds::Cutoff;
 use crate::live_spec::LiveSpec;
 use crate::per_partition::PerPartition;
 use crate::store::MissingReason;
@@ -40,6 +41,8 @@ pub(super) struct LogState {
     pub(super) shared: Arc<Shared>,
     pub(super) segments: Segments,
     pub(super) health: Health,
+    /// The message that has kept the oldest segment from expiring.
+    pub(super) blocking: Mutex<Option<HeldMessage>>,
     /// Unique in this store, so that a reopened log does not see the cache entries of its predecessor.
     number: u64,
     partitions: PerPartition<Mutex<Partition>>,
@@ -58,6 +61,7 @@ impl LogState {
             health: Health::new(spec.name.clone()),
             partitions: recovered.marks.iter().map(|mark| Mutex::new(Partition::found(*mark, Arc::clone(&live_bytes)))).collect(),
             last_step: Mutex::new(recovered.last_step),
+            blocking: Mutex::default(),
             was_read_cold: AtomicBool::new(false),
             damages: Mutex::new(recovered.damages.iter().copied().collect()),
             spec,
@@ -116,9 +120,17 @@ impl LogState {
         is_wanted.then(|| Compressor { threads: &self.shared.threads.compressor, budget: &self.shared.budgets().compression })
     }
 
-    pub(super) fn expiry(&self) -> Expiry {
+    pub(super) fn overdue(&self) -> Overdue {
         let now = self.shared.now();
-        Expiry { before_ms: self.spec.cutoff_ms(&now), may_delete: self.spec.may_delete(now) }
+        Overdue { before_ms: self.spec.cutoff_ms(&now), may_delete: self.spec.may_delete(now) }
+    }
+
+    pub(super) fn expiry(&self, partition: i16) -> Expiry {
+        self.expiry_at(partition, self.overdue())
+    }
+
+    pub(super) fn expiry_at(&self, partition: i16, Overdue { before_ms, may_delete }: Overdue) -> Expiry {
+        Expiry { cutoff: Cutoff { before_ms, held_from: self.spec.holds.get(partition) }, may_delete }
     }
 
     /// The mark of a partition as readers see it.
@@ -129,9 +141,9 @@ impl LogState {
     }
 
     /// The size of the messages that are hidden but not trimmed.
-    pub(super) fn hidden_bytes(&self, expiry: Expiry) -> u64 {
-        let partitions = (0..self.spec.partitions()).filter_map(|p| self.partition(p));
-        partitions.map(|p| p.visible_mark(expiry).trim.bytes.saturating_sub(p.mark.trim.bytes)).sum()
+    pub(super) fn hidden_bytes(&self, overdue: Overdue) -> u64 {
+        let partitions = (0..self.spec.partitions()).filter_map(|p| Some((self.expiry_at(p, overdue), self.partition(p)?)));
+        partitions.map(|(expiry, p)| p.visible_mark(expiry).trim.bytes.saturating_sub(p.mark.trim.bytes)).sum()
     }
 
     /// Trims or hides an expired block in memory, if it is the first of its partition.
@@ -143,10 +155,11 @@ impl LogState {
     }
 
     /// Trims or hides the expired fronts of partitions in memory.
-    pub(super) fn note_expired_fronts(&self, trims: impl IntoIterator<Item = (i16, Trim)>, expiry: Expiry) {
+    pub(super) fn note_expired_fronts(&self, trims: impl IntoIterator<Item = (i16, Trim)>, overdue: Overdue) {
         for (number, trim) in trims {
+            let expiry = self.expiry_at(number, overdue);
             if let Some(mut partition) = self.partition(number) {
-                self.count_expired(partition.expire(0, trim, expiry.before_ms.saturating_sub(1), expiry));
+                self.count_expired(partition.expire(0, trim, overdue.before_ms.saturating_sub(1), expiry));
             }
         }
     }

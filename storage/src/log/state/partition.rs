@@ -6,30 +6,41 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use hqueue_protocol::id::MessageId;
 
+use crate::holds::Cutoff;
 use crate::log::format::header::LogPosition;
 use crate::log::format::table::{PartitionMark, Trim};
 use crate::store::{Block, MissingReason, TailRead};
 use crate::tails::shrink_list;
 
-/// Which blocks have expired at some moment, and what may be done with them.
+/// Which blocks are past the TTL at some moment, and what may be done with them. They expire unless they are held.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Expiry {
+pub(crate) struct Overdue {
     pub(crate) before_ms: i64,
     /// Otherwise they are only hidden.
     pub(crate) may_delete: bool,
 }
 
+/// The same for one partition, with its hold.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Expiry {
+    pub(crate) cutoff: Cutoff,
+    pub(crate) may_delete: bool,
+}
+
 impl Expiry {
-    pub(crate) const fn covers(self, arrival_ms: i64) -> bool {
-        arrival_ms < self.before_ms
+    pub(crate) fn covers(self, last: MessageId, arrival_ms: i64) -> bool {
+        self.cutoff.covers(last, arrival_ms)
     }
 }
+
+/// A partition and one of its held messages.
+pub(crate) type HeldMessage = (i16, MessageId);
 
 /// An expired front that may not be deleted yet. It spares readers the walk over it, and is never stored.
 #[derive(Clone, Copy, Debug)]
 struct Hidden {
     trim: Trim,
-    /// No hidden block arrived later. They all reappear if the clock is corrected so that this time has not expired.
+    /// No hidden block arrived later. They all reappear if the clock is corrected so that this time has not expired, or one of them is held.
     latest_arrival_ms: i64,
 }
 
@@ -140,7 +151,8 @@ impl Partition {
     }
 
     fn hidden(&self, expiry: Expiry) -> Option<Hidden> {
-        self.hidden.filter(|hidden| hidden.trim.number > self.mark.trim.number && expiry.covers(hidden.latest_arrival_ms))
+        let is_expired = |hidden: &Hidden| hidden.trim.last.is_some_and(|last| expiry.covers(last, hidden.latest_arrival_ms));
+        self.hidden.filter(|hidden| hidden.trim.number > self.mark.trim.number && is_expired(hidden))
     }
 
     /// The blocks in memory from the one that holds the first message at or above `from`; `None` if they begin too late.

@@ -73,6 +73,29 @@ async fn a_queue_that_nobody_uses_keeps_no_space_for_what_has_expired() {
 }
 
 #[tokio::test]
+async fn segments_go_up_to_the_first_held_message() {
+    let mut rig = Rig::simulated().without_tail();
+    rig.spec.hold_ms = Some(i64::MAX);
+    let store = rig.open();
+    let queue = rig.queue(&store).await;
+    fill(&queue, 80).await;
+    let (ids, segments) = (queue.all(0).await.ids(), rig.files(".segment").len());
+    rig.clock.advance(rig.spec.ttl_ms + 1);
+    queue.store.holds().set(0, ids[40]);
+    while rig.files(".segment").len() == segments {
+        store.sweep();
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+    }
+    assert_eq!(queue.all(0).await.ids(), ids[40..]);
+    queue.store.holds().set(0, ids[79]);
+    swept(&rig, &store, 2).await;
+    assert_eq!(queue.all(0).await.ids(), ids[79..]);
+    queue.store.holds().set(0, ids[79].successor());
+    swept(&rig, &store, 0).await;
+    assert_eq!(store.counters().expired_messages, 80);
+}
+
+#[tokio::test]
 async fn nothing_is_dropped_while_the_clock_is_doubted() {
     let rig = Rig::simulated().without_tail();
     let store = rig.open();

@@ -17,9 +17,13 @@ use crate::time::Moment;
 /// The consequences that follow from the settings alone. Empty if nothing can be lost, rejected or reordered.
 pub(super) fn of_settings(old: &QueueRecord, new: &QueueRecord, is_cluster: bool) -> Vec<String> {
     let mut sentences = Vec::new();
-    if new.ttl_seconds < old.ttl_seconds {
-        let ttl = duration::format(Duration::from_secs(new.ttl_seconds.unsigned_abs()));
-        sentences.push(format!("Messages and dead letters older than {ttl} expire, whether or not they were consumed."));
+    let ttl = duration::format(Duration::from_secs(new.ttl_seconds.unsigned_abs()));
+    if may_expire_more(old, new) {
+        sentences.push(format!(
+            "Messages and dead letters older than {ttl} expire, whether or not they were consumed. Unfinished jobs are kept."
+        ));
+    } else if new.letter_ttl_seconds() < old.letter_ttl_seconds() {
+        sentences.push(format!("Dead letters older than {ttl} expire."));
     }
     let grows = new.partitions > old.partitions;
     if grows {
@@ -46,18 +50,24 @@ pub(super) fn of_settings(old: &QueueRecord, new: &QueueRecord, is_cluster: bool
     sentences
 }
 
+fn may_expire_more(old: &QueueRecord, new: &QueueRecord) -> bool {
+    new.ttl_seconds < old.ttl_seconds || (old.is_held_by_everybody() && !new.is_held_by_everybody())
+}
+
 /// The effect on the messages in this broker's partitions. `place` says which broker that is, and `is_held` whether it holds expiry.
 pub(super) async fn of_messages(queue: &Queue, new: &QueueRecord, place: &str, is_held: bool) -> Result<Vec<String>, StoreError> {
     let (old, name) = (queue.record().0, &queue.name);
     // While expiry is held, a longer TTL can also be too short for what is stored.
-    let may_expire = new.ttl_seconds < old.ttl_seconds || (is_held && new.ttl_seconds != old.ttl_seconds);
+    let may_expire = may_expire_more(&old, new) || (is_held && new.ttl_seconds != old.ttl_seconds);
     let limit = new.retention.max_bytes.filter(|_| new.retention != old.retention).map(i64::unsigned_abs);
     let owned: Vec<i16> = (0..queue.partitions()).filter(|p| (may_expire || limit.is_some()) && queue.owns(*p)).collect();
     let share = limit.map(|limit| u128::from(limit) * owned.len() as u128 / u128::from(old.partitions.unsigned_abs()));
     let oldest_kept = MessageId::new(Moment::now().0.saturating_sub(new.ttl_seconds.saturating_mul(1000)).max(0), 0);
+    let old_holds_stay = old.is_held_by_everybody() == new.is_held_by_everybody();
     let measure = |partition| async move {
         let stored = queue.store.statistics(partition).await?;
-        let kept = queue.store.count_from(partition, oldest_kept, Arc::default(), 0).await?;
+        let kept_from = if old_holds_stay { oldest_kept.min(queue.store.holds().get(partition)) } else { oldest_kept };
+        let kept = queue.store.count_from(partition, kept_from, Arc::default(), 0).await?;
         Ok::<_, StoreError>((stored.messages.saturating_sub(kept.messages), stored.bytes))
     };
     let measured: Vec<_> = stream::iter(owned).map(measure).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;

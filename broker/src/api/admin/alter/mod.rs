@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue_metadata::{Checkpoint, QueueRecord, QueueState, alter_queue, paths};
+use hqueue_metadata::{Checkpoint, QueueRecord, QueueState, alter_queue, alter_queue_for_code, paths};
 use hqueue_protocol::generated::TQueueChanges;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{AlterQueue, AlterQueueArgs};
@@ -29,6 +29,9 @@ use crate::time::Moment;
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How an operator's changes, or the code's, make a new record at some time.
+type Rule = fn(&QueueRecord, &TQueueChanges, i64) -> Result<QueueRecord, String>;
 
 #[derive(Debug)]
 pub struct QueueAlter {
@@ -51,7 +54,7 @@ impl QueueAlter {
             )));
         }
         let old = self.broker.metadata.queue(name).await?.ok_or_else(|| Refusal::no_queue(name))?.record;
-        let new = self.altered(&old, &args.changes)?;
+        let new = self.altered(&old, &args.changes, alter_queue)?;
         compression::check_change(&self.broker, &old, &new)?;
         check_ownership_quota(&self.broker.metadata, self.broker.router.placement(), name, old.partitions..new.partitions)?;
         let _memory = self.admit(&queue, new.partitions - old.partitions)?;
@@ -64,7 +67,7 @@ impl QueueAlter {
             )
         })?);
         if !args.dry_run {
-            self.write(name, &old, &args.changes).await?;
+            self.write(name, &old, &args.changes, alter_queue).await?;
             let QueueRecord { partitions, ttl_seconds, retention, .. } = new;
             tracing::info!(queue = name, partitions, ttl_seconds, max_bytes = retention.max_bytes, "altered");
             self.complete(context, &queue, args).await.map_err(|error| {
@@ -72,6 +75,20 @@ impl QueueAlter {
             })?;
         }
         Ok(consequences)
+    }
+
+    /// Applies the values of an application's code. A broker that does not answer applies them when it sees the record.
+    pub async fn apply_declared(&self, context: RequestContext, queue: &Queue, changes: TQueueChanges) -> Result<(), Refusal> {
+        let name = queue.name.as_str();
+        self.write(name, &queue.record().0, &changes, alter_queue_for_code).await?;
+        tracing::info!(queue = name, changes.ttl_seconds, changes.dedup_window_ms, "altered by an application's code");
+        if changes.ttl_seconds.is_some() {
+            self.propagate_ttl(name).await?;
+        }
+        let args = AlterQueueArgs { queue_name: queue.wire_name(), changes, dry_run: false };
+        self.alter_local(context, args.clone()).await?;
+        self.broker.router.settle::<AlterQueue>(&args).await;
+        Ok(())
     }
 
     /// Reserves the memory of added partitions, and of the subscribers that will read them.
@@ -95,10 +112,10 @@ impl QueueAlter {
             .map_or_else(String::new, |cluster| format!(" on {}", cluster.members.name()));
         if args.dry_run {
             let is_held = self.broker.hold_delivery;
-            let mut sentences =
-                consequences::of_messages(&queue, &self.altered(&queue.record().0, &args.changes)?, &place, is_held).await?;
+            let new = self.altered(&queue.record().0, &args.changes, alter_queue)?;
+            let mut sentences = consequences::of_messages(&queue, &new, &place, is_held).await?;
             if let Some(letters) = self.broker.registry.get(dead_letter_queue(name).as_bytes()) {
-                let new = self.altered(&letters.record().0, &only_ttl(args.changes.ttl_seconds))?;
+                let new = self.altered(&letters.record().0, &only_ttl(args.changes.ttl_seconds), alter_queue)?;
                 sentences.extend(consequences::of_messages(&letters, &new, &place, is_held).await?);
             }
             return Ok(sentences);
@@ -116,10 +133,10 @@ impl QueueAlter {
         Ok(Vec::new())
     }
 
-    fn altered(&self, old: &QueueRecord, changes: &TQueueChanges) -> Result<QueueRecord, Refusal> {
+    fn altered(&self, old: &QueueRecord, changes: &TQueueChanges, rule: Rule) -> Result<QueueRecord, Refusal> {
         // All queues of a broker share one guarded clock.
         let now_ms = self.broker.registry.queues().first().map_or_else(|| Moment::now().0, |queue| queue.store.now().earliest_ms);
-        let mut new = alter_queue(old, changes, now_ms).map_err(Refusal::invalid)?;
+        let mut new = rule(old, changes, now_ms).map_err(Refusal::invalid)?;
         if self.broker.hold_delivery {
             // Expiry is held too, so nothing has expired under the TTL that is replaced.
             new.former_ttl = old.former_ttl;
@@ -136,16 +153,16 @@ impl QueueAlter {
         Ok(sentences)
     }
 
-    async fn write(&self, name: &str, old: &QueueRecord, changes: &TQueueChanges) -> Result<(), Refusal> {
+    async fn write(&self, name: &str, old: &QueueRecord, changes: &TQueueChanges, rule: Rule) -> Result<(), Refusal> {
         // The store's own TTL is raised before the queue's and lowered after it, so that it never deletes a live message.
-        if let Some(longer) = changes.ttl_seconds.filter(|ttl| *ttl > old.ttl_seconds) {
+        if let Some(longer) = changes.ttl_seconds.filter(|ttl| *ttl > old.storage_ttl_seconds()) {
             self.broker.store.set_storage_ttl(name, longer.saturating_mul(1000)).await?;
         }
         let change = |record: &mut QueueRecord| {
             if record.uid != old.uid || record.state == QueueState::Dropping {
                 return Err(Refusal::no_queue(name));
             }
-            *record = self.altered(record, changes)?;
+            *record = self.altered(record, changes, rule)?;
             Ok(())
         };
         self.broker.metadata.update(&paths::queue(name), change).await?.map(drop).ok_or_else(|| Refusal::no_queue(name))
@@ -164,12 +181,13 @@ impl QueueAlter {
     /// Gives the queue's TTL to its dead-letter queue and to the store, again if a concurrent command has changed it.
     async fn propagate_ttl(&self, name: &str) -> Result<(), Refusal> {
         let (letters, mut done) = (dead_letter_queue(name), None);
-        while let Some(ttl) = self.broker.metadata.queue(name).await?.map(|stored| stored.record.ttl_seconds)
-            && done.replace(ttl) != Some(ttl)
+        let ttls = |record: QueueRecord| (record.storage_ttl_seconds(), record.letter_ttl_seconds());
+        while let Some((ttl, letter_ttl)) = self.broker.metadata.queue(name).await?.map(|stored| ttls(stored.record))
+            && done.replace((ttl, letter_ttl)) != Some((ttl, letter_ttl))
         {
             if let Some(stored) = self.broker.metadata.queue(&letters).await? {
-                self.write(&letters, &stored.record, &only_ttl(Some(ttl))).await?;
-                self.broker.store.set_storage_ttl(&letters, ttl.saturating_mul(1000)).await?;
+                self.write(&letters, &stored.record, &only_ttl(Some(letter_ttl)), alter_queue).await?;
+                self.broker.store.set_storage_ttl(&letters, letter_ttl.saturating_mul(1000)).await?;
             }
             self.broker.store.set_storage_ttl(name, ttl.saturating_mul(1000)).await?;
         }

@@ -58,7 +58,7 @@ impl Definitions<'_> {
         let name = queue_name(&args.queue_name)?;
         let mut queue_defaults = queue::defaults(&queue::default_record(&name)?);
         // A reader needs these two to understand a queue.
-        queue_defaults.retain(|name, _| name != "partitions" && name != "ttl");
+        queue_defaults.retain(|name, _| name != "partitions");
         self.export(&name, &queue_defaults, &Subscriber::with_defaults().settings()).await
     }
 

@@ -15,9 +15,10 @@ use crate::refusal::Refusal;
 
 pub(super) fn settings_of(record: &QueueRecord) -> Settings {
     let retention = &record.retention;
+    let ttl = duration::format(Duration::from_secs(record.ttl_seconds.unsigned_abs()));
     settings([
         ("partitions", json!(record.partitions)),
-        ("ttl", json!(duration::format(Duration::from_secs(record.ttl_seconds.unsigned_abs())))),
+        ("ttl", json!((record.ttl_origin() != Origin::Default).then_some(ttl))),
         ("max-bytes", json!(retention.max_bytes.map_or_else(|| "none".to_owned(), |bytes| size::format(bytes.unsigned_abs())))),
         ("when-full", json!(retention.when_full.map(FullPolicy::name))),
         ("keep-unread", json!(retention.max_bytes.map(|_| retention.keep_unread))),
@@ -60,7 +61,7 @@ impl QueuePlan {
         }
         record = alter_queue(&record, &changes, 0).map_err(Refusal::invalid)?;
         // Setting the same TTL again would reopen an HBase table.
-        changes.ttl_seconds.take_if(|ttl| *ttl == old.ttl_seconds);
+        changes.ttl_seconds.take_if(|ttl| *ttl == old.ttl_seconds && old.ttl_origin() != Origin::Default);
         changes.dedup_window_ms.take_if(|window| *window == old.dedup_window_ms());
         let mut kept = omitted.kept(settings_of(&record), &defaults(&default));
         let mut attributes = record.attributes();

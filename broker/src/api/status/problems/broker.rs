@@ -40,6 +40,9 @@ pub fn of_all_queues(context: &Context) -> Vec<TProblem> {
     for text in context.outboxes.relay_warnings(name) {
         add(Kind::Outbox, text);
     }
+    if let Err(refusal) = context.router.placement().require_upgraded("keeping unfinished messages past the TTL") {
+        all.push(Kind::Upgrading.of_all_queues(refusal.message));
+    }
     for database in known_outboxes::without_relay(context) {
         let advice = "start a broker with --outbox or, if that outbox has moved or is no longer used, run: hqueue outbox forget";
         all.push(

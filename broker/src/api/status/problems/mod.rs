@@ -6,6 +6,7 @@ mod full_queue;
 mod log;
 mod nearly_full;
 mod no_subscriber;
+mod past_ttl;
 pub mod queue;
 mod run_times;
 pub(super) mod trends;

@@ -6,7 +6,7 @@ use hqueue_json::rfc3339;
 use hqueue_protocol::generated::TProblem;
 use hqueue_protocol::text::escaped;
 
-use super::{full_queue, nearly_full, no_subscriber};
+use super::{full_queue, nearly_full, no_subscriber, past_ttl};
 use crate::api::context::Context;
 use crate::api::status::summary::letter_summaries;
 use crate::catalog::{Queue, Unavailable};
@@ -59,6 +59,7 @@ pub async fn read(context: &Context, queue: &Queue) -> Vec<TProblem> {
     all.extend(full_queue::problem(queue, broker).await);
     all.extend(nearly_full::problem(queue, broker).await);
     all.extend(no_subscriber::problem(queue).await);
+    all.extend(past_ttl::problems(queue).await);
     if let Placement::Pinned(_) = context.router.placement() {
         all.extend(of_stranded(queue, broker).await);
     }
@@ -76,7 +77,7 @@ pub fn of_letters(context: &Context, queue: &Queue, subscriber: Option<&str>) ->
         let needs_action = queue.subscription(&letters.subscriber).is_ok_and(|found| !found.reporter().is_customer());
         let mut details = String::new();
         if let Some(oldest) = letters.oldest {
-            let expiry = oldest.timestamp.saturating_add(queue.record().0.ttl_seconds.saturating_mul(1000));
+            let expiry = oldest.timestamp.saturating_add(queue.record().0.letter_ttl_seconds().saturating_mul(1000));
             details += &format!("; the oldest since {} (expires {})", rfc3339(oldest.timestamp), rfc3339(expiry));
             if needs_action && expiry.saturating_sub(Moment::now().0) < LETTER_EXPIRY_NOTICE_MS {
                 let problem =

@@ -150,12 +150,6 @@ impl EndpointGroup {
         !partitions.iter().any(|other| other.partition() != source.partition() && other.has_lane_of(task))
     }
 
-    /// Whether the jobs of some task wait for the end of its outage, although other tasks succeed.
-    pub fn spares_jobs(&self) -> bool {
-        let inner = self.inner.lock();
-        inner.tasks.spares_jobs(&inner.streak, Instant::now())
-    }
-
     /// The tasks whose further failures do not count as attempts.
     pub fn tasks_at_limit(&self) -> BTreeSet<TopicId> {
         let inner = self.inner.lock();

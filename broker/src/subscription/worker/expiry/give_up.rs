@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Event, Need};
-use hqueue_metadata::{GiveUpAfter, OnPoison, Replayed};
+use hqueue_metadata::Replayed;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
@@ -56,16 +56,10 @@ pub fn note_replay(context: &WorkerContext, state: &mut WorkerState, position: M
 }
 
 fn age_limit(context: &WorkerContext, state: &WorkerState) -> Option<AgeLimit> {
-    let options = context.options();
-    let option = match options.give_up_after() {
-        // The jobs that a task's outage spares would otherwise expire, where using up their attempts would have kept them.
-        GiveUpAfter::Never if options.on_poison == OnPoison::DeadLetter && context.group().spares_jobs() => GiveUpAfter::Ttl,
-        option => option,
-    };
-    if option == GiveUpAfter::Never || !context.can_dead_letter() {
-        return None;
-    }
-    AgeLimit::new(option, context.retention.ttl_ms(), state.checkpoint.past().replayed)
+    let replayed = state.checkpoint.past().replayed;
+    let created = context.reporter.calls.created();
+    AgeLimit::new(context.options().give_up_after(), context.retention.ttl_ms(), replayed, created)
+        .filter(|_| context.can_dead_letter())
 }
 
 /// No unfinished message is older than `oldest`.

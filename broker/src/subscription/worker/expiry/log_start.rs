@@ -23,7 +23,7 @@ pub fn deadline(context: &WorkerContext, state: &WorkerState, now: Instant) -> O
     if !state.calls().is_empty() || state.reading.filter().hides_messages() {
         return None;
     }
-    let left = context.retention.time_left(oldest);
+    let left = context.time_left(oldest);
     (left < TIMER_HORIZON).then(|| now + left.max(INTERVAL))
 }
 
@@ -72,7 +72,7 @@ pub async fn find(worker: &Arc<SubscriptionWorker>, is_suspected: bool) -> Optio
     let end = report.read_position.id;
     let is_changing = !report.phase.reads();
     let is_deleted = worker.lock().delivery.details().is_truncated(from);
-    let has_expired = !is_deleted && context.retention.time_left(from).is_zero();
+    let has_expired = !is_deleted && context.time_left(from).is_zero();
     if !has_expired && (!is_suspected || is_changing) {
         return None;
     }

@@ -144,7 +144,7 @@ async fn count_behind_damaged_record(worker: &Arc<SubscriptionWorker>) {
     let checkpoint = worker.checkpoint().id;
     let first_stored = number_after(&*context.store, worker.partition(), checkpoint).await.ok().flatten().unwrap_or(0);
     let has_removed = first_stored > context.store.truncated_below(worker.partition());
-    let at_least = u64::from(has_removed && context.retention.time_left(checkpoint).is_zero());
+    let at_least = u64::from(has_removed && context.time_left(checkpoint).is_zero());
     let expired = expired_after(worker, checkpoint).await.unwrap_or(0).max(at_least);
     worker.handle(Event::Bypassed(How::Gone(Loss::Expired), expired));
 }

@@ -1,12 +1,12 @@
 //! Ends the unfinished messages that have become too old, or that the store no longer has.
 //!
-//! The store deletes messages by the TTL, the size limit or `truncate_queue`, without asking subscribers. A worker that is reading notices
-//! the gap. One that is paused, has no consumer or waits for a distant retry does not, so this folder looks for it. Each lost message
+//! The store deletes messages by the size limit or `truncate_queue`, and by the TTL unless a subscriber holds them. A worker that is
+//! reading notices the gap. One that is paused, has no consumer or waits for a distant retry does not, so this folder looks for it. Each lost message
 //! must be counted exactly once, also across restarts.
 //!
 //! For example, a job waits a day for its retry, in a queue with a TTL of an hour. After that hour, a timer makes `log_start` ask the
 //! store where the log begins. `Event::Removed` ends the job, which counts as expired, and the next job of its key can run. With
-//! `--give-up-after`, `give_up` would have made it a dead letter before, at the time that `age_limit` calculates.
+//! `--give-up-after`, the job is held instead, and `give_up` makes it a dead letter at the time that `age_limit` calculates.
 //!
 //! `losses` counts the messages that were never read, and `truncation` follows `truncate_queue`. A task's policy can skip a job
 //! that is too old, or that a later occurrence of its schedule replaces. `stale` reports those that were skipped while they were failing.

@@ -42,7 +42,7 @@ fn skip_unwanted(worker: &Arc<SubscriptionWorker>, Unwanted { after, last, next_
         return worker.state.resting().is_some_and(|resting| resting.checkpoint.current().id >= after);
     }
     // With `keep_unread`, a late checkpoint would make a full queue reject puts.
-    let urgency = if worker.context.unread.is_tracked() { Urgency::Prompt } else { Urgency::Lazy };
+    let urgency = if worker.context.unread.limits_puts() { Urgency::Prompt } else { Urgency::Lazy };
     if let Some(mut resting) = worker.state.resting() {
         let position = resting.checkpoint.current().id;
         if (after..last).contains(&position)

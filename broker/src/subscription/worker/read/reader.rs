@@ -96,7 +96,7 @@ impl<'a> BatchReader<'a> {
         let is_lazy = scan.chunk.is_filtered
             && scan.chunk.slices.is_empty()
             && scan.chunk.missing.holes.is_empty()
-            && !self.worker.context.unread.is_tracked();
+            && !self.worker.context.unread.limits_puts();
         self.if_current(epoch, |state| {
             if is_lazy {
                 state.progress.set_urgency(Urgency::Lazy);

@@ -6,6 +6,7 @@
 //! At a size limit, expired messages go first, and then the oldest blocks if the policy allows. Otherwise the put is rejected.
 //! With `keep_unread`, the broker's `subscription::checkpoint::unread` says which blocks are still needed.
 
+mod held;
 mod size_limit;
 mod sweep;
 
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 use self::size_limit::SizeLimiter;
 pub(super) use self::size_limit::{Admission, Eviction, split_for_limit};
-use self::sweep::{Expired, expired_segments};
+use self::sweep::{Expired, overdue_segments};
 pub(super) use self::sweep::{has_expired_front, is_expiry_due};
 use super::intake::Command;
 use super::writer::LogWriter;
@@ -90,15 +91,15 @@ impl Retention {
     }
 
     fn expire(&self, writer: &mut LogWriter) -> Result<(), Failure> {
-        let expiry = self.log.expiry();
-        let hidden = match expired_segments(&self.log, expiry) {
-            Expired::All if expiry.may_delete => return self.expire_all(writer),
-            Expired::Below(epoch) if expiry.may_delete => return self.expire_below(writer, epoch),
+        let overdue = self.log.overdue();
+        let hidden = match held::spare(&self.log, overdue_segments(&self.log, overdue))? {
+            Expired::All if overdue.may_delete => return self.expire_all(writer),
+            Expired::Below(epoch) if overdue.may_delete => return self.expire_below(writer, epoch),
             Expired::All => self.log.marks().iter().map(|(p, mark)| (*p, trim_all(mark, MissingReason::Expired))).collect(),
             Expired::Below(epoch) => self.trims_below(epoch, MissingReason::Expired)?.unwrap_or_default(),
             Expired::Nothing => Vec::new(),
         };
-        self.log.note_expired_fronts(hidden, expiry);
+        self.log.note_expired_fronts(hidden, overdue);
         self.save_trims(writer, writer.floor_epoch())
     }
 
@@ -154,13 +155,19 @@ impl Retention {
     /// The trims that remove everything before the segment `epoch`. `None` if it is removed or its header is damaged.
     fn trims_below(&self, epoch: u64, why: MissingReason) -> Result<Option<Vec<(i16, Trim)>>, Failure> {
         let Some(segment) = self.log.segments.get(epoch) else { return Ok(None) };
-        let marks = self.log.open_segment(&segment).and_then(|file| Segment::marks(&mut Source::plain(file, segment.data_start)));
-        let marks = marks.map_err(|error| self.log.rejected("read", &segment.path, &error))?;
-        if marks.is_none() {
-            self.log.report_damage(&segment, 0, "the header of a segment is damaged");
-        }
-        Ok(marks.map(|marks| marks.iter().map(|(partition, mark)| (*partition, trim_all(mark, why))).collect()))
+        Ok(marks_before(&self.log, &segment)?
+            .map(|marks| marks.iter().map(|(partition, mark)| (*partition, trim_all(mark, why))).collect()))
     }
+}
+
+/// Where each partition ended when the segment began. `None` if its header is damaged.
+fn marks_before(log: &LogState, segment: &Segment) -> Result<Option<Vec<(i16, PartitionMark)>>, Failure> {
+    let marks = log.open_segment(segment).and_then(|file| Segment::marks(&mut Source::plain(file, segment.data_start)));
+    let marks = marks.map_err(|error| log.rejected("read", &segment.path, &error))?;
+    if marks.is_none() {
+        log.report_damage(segment, 0, "the header of a segment is damaged");
+    }
+    Ok(marks)
 }
 
 fn is_disk_full(failure: &Failure) -> bool {

@@ -13,7 +13,7 @@ use crate::log::format::header::{LogPosition, PAGE};
 use crate::log::format::table::Trim;
 use crate::log::layout::scan::{block_at, lone_block_at, next_block};
 use crate::log::state::LogState;
-use crate::log::state::partition::{Expiry, Partition};
+use crate::log::state::partition::{Overdue, Partition};
 use crate::store::{MissingReason, SizeLimit, WhenFull};
 
 /// One group takes at most `1 / GROUP_FRACTION` of the limit.
@@ -84,21 +84,21 @@ impl SizeLimiter {
 
     pub(super) fn admit(&mut self, sizes: &[u64], limit: &SizeLimit) -> io::Result<Admission> {
         let wanted = sizes.iter().filter(|size| **size <= limit.max_bytes).sum();
-        let (mut expiry, mut capacity) = (self.log.expiry(), limit.max_bytes);
+        let (mut overdue, mut capacity) = (self.log.overdue(), limit.max_bytes);
         let needed = self.log.live_bytes().saturating_add(wanted);
         let only_expired = SizeLimit { when_full: WhenFull::Reject, ..*limit };
-        if !expiry.may_delete && needed > capacity {
-            capacity = capacity.saturating_add(self.hide(needed - capacity, &only_expired, expiry)?);
-            expiry = Expiry { before_ms: i64::MIN, may_delete: true };
+        if !overdue.may_delete && needed > capacity {
+            capacity = capacity.saturating_add(self.hide(needed - capacity, &only_expired, overdue)?);
+            overdue = Overdue { before_ms: i64::MIN, may_delete: true };
         }
         let excess = needed.saturating_sub(capacity);
-        let mut eviction = self.plan(self.front, excess, limit, expiry)?;
+        let mut eviction = self.plan(self.front, excess, limit, overdue)?;
         let keeps_unread = eviction.stopped_at_unread;
         let mut free = capacity.saturating_add(eviction.bytes).saturating_sub(self.log.live_bytes()).min(limit.max_bytes);
         let fits: Vec<_> = sizes.iter().map(|size| free.checked_sub(*size).map(|rest| free = rest).is_some()).collect();
         if !fits.contains(&true) && limit.when_full == WhenFull::DropOldest {
             // Dropping live messages would not help anyone.
-            eviction = self.plan(self.front, excess, &only_expired, expiry)?;
+            eviction = self.plan(self.front, excess, &only_expired, overdue)?;
         }
         if eviction.trims.is_empty() {
             self.front = eviction.front;
@@ -114,18 +114,18 @@ impl SizeLimiter {
     }
 
     /// Hides expired blocks until they make up for `excess` bytes, and returns the size of all hidden ones.
-    fn hide(&mut self, excess: u64, limit: &SizeLimit, expiry: Expiry) -> io::Result<u64> {
+    fn hide(&mut self, excess: u64, limit: &SizeLimit, overdue: Overdue) -> io::Result<u64> {
         let (position, before_ms) = self.hidden;
-        let from = if before_ms <= expiry.before_ms { position.max(self.front) } else { self.front };
-        let hidden_bytes = self.log.hidden_bytes(expiry);
-        let more = self.plan(from, excess.saturating_sub(hidden_bytes), limit, expiry)?;
-        self.hidden = (more.front, expiry.before_ms);
-        self.log.note_expired_fronts(more.trims, expiry);
+        let from = if before_ms <= overdue.before_ms { position.max(self.front) } else { self.front };
+        let hidden_bytes = self.log.hidden_bytes(overdue);
+        let more = self.plan(from, excess.saturating_sub(hidden_bytes), limit, overdue)?;
+        self.hidden = (more.front, overdue.before_ms);
+        self.log.note_expired_fronts(more.trims, overdue);
         Ok(hidden_bytes + more.bytes)
     }
 
     /// Walks block headers from `front` until `excess` bytes are freed or a block has to stay.
-    fn plan(&self, front: LogPosition, excess: u64, limit: &SizeLimit, expiry: Expiry) -> io::Result<Eviction> {
+    fn plan(&self, front: LogPosition, excess: u64, limit: &SizeLimit, overdue: Overdue) -> io::Result<Eviction> {
         let mut eviction = Eviction { front, ..Eviction::default() };
         if excess == 0 {
             return Ok(eviction);
@@ -146,7 +146,7 @@ impl SizeLimiter {
                         next_block(&mut source, &segment.place, offset + 1, end)?.map_or(end, |(next, _)| next);
                     continue;
                 };
-                if !self.try_evict(&mut eviction, &header, expiry, limit) {
+                if !self.try_evict(&mut eviction, &header, overdue, limit) {
                     return Ok(eviction);
                 }
                 last_len = header.total_len();
@@ -160,7 +160,8 @@ impl SizeLimiter {
     }
 
     /// Adds a block to the eviction. Returns false if it has to stay.
-    fn try_evict(&self, eviction: &mut Eviction, header: &BlockHeader, expiry: Expiry, limit: &SizeLimit) -> bool {
+    fn try_evict(&self, eviction: &mut Eviction, header: &BlockHeader, overdue: Overdue, limit: &SizeLimit) -> bool {
+        let expiry = self.log.expiry_at(header.partition, overdue);
         let trim_of = |p: &Partition| if expiry.may_delete { p.mark.trim } else { p.visible_mark(expiry).trim };
         // A control record has no partition.
         let Some((trimmed, keep_from)) = self.log.partition(header.partition).map(|p| (trim_of(&p), p.keep_from)) else {
@@ -170,7 +171,7 @@ impl SizeLimiter {
         if header.end_number() <= trimmed.number {
             return true;
         }
-        let is_expired = expiry.covers(header.arrival_ms);
+        let is_expired = expiry.covers(header.last, header.arrival_ms);
         let trim = header.trim_behind(if is_expired { MissingReason::Expired } else { MissingReason::Dropped });
         if is_expired {
             eviction.expired.insert(header.partition, trim);

@@ -1,8 +1,9 @@
 //! Decides what the periodic sweep does with a log.
 
+use super::held;
 use crate::expiry::JUMP_MS;
 use crate::log::state::LogState;
-use crate::log::state::partition::Expiry;
+use crate::log::state::partition::Overdue;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expired {
@@ -20,15 +21,15 @@ struct Arrivals {
     latest_ms: i64,
 }
 
-/// Which segments of a log have expired. Does no I/O.
-pub(super) fn expired_segments(log: &LogState, expiry: Expiry) -> Expired {
+/// Which segments of a log are past the TTL. Does no I/O.
+pub(super) fn overdue_segments(log: &LogState, overdue: Overdue) -> Expired {
     let segments = log.segments.all();
     let newest_has_blocks = segments.last().is_some_and(|newest| newest.has_blocks());
     let arrivals: Vec<_> = segments
         .iter()
         .map(|s| Arrivals { epoch: s.epoch, last_ms: s.last_arrival_ms(), latest_ms: s.latest_arrival_ms() })
         .collect();
-    expired(&arrivals, newest_has_blocks, expiry.before_ms..=log.shared.now().latest_ms.saturating_add(JUMP_MS))
+    expired(&arrivals, newest_has_blocks, overdue.before_ms..=log.shared.now().latest_ms.saturating_add(JUMP_MS))
 }
 
 /// A block whose arrival is in `live` keeps its segment and all later ones. A block from the future goes with the first expired block
@@ -47,13 +48,14 @@ fn expired(segments: &[Arrivals], newest_has_blocks: bool, live: std::ops::Range
 
 /// Whether [`Command::Expire`](super::Command::Expire) has anything to do. Does no I/O.
 pub(crate) fn is_expiry_due(log: &LogState) -> bool {
-    expired_segments(log, log.expiry()) != Expired::Nothing || !log.unsaved_trims().is_empty()
+    let has_overdue = overdue_segments(log, log.overdue()) != Expired::Nothing;
+    (has_overdue && !held::is_blocked(log)) || !log.unsaved_trims().is_empty()
 }
 
 /// Whether the oldest segments have expired and may be removed, while later ones stay. Does no I/O.
 pub(crate) fn has_expired_front(log: &LogState) -> bool {
-    let expiry = log.expiry();
-    expiry.may_delete && matches!(expired_segments(log, expiry), Expired::Below(_))
+    let overdue = log.overdue();
+    overdue.may_delete && matches!(overdue_segments(log, overdue), Expired::Below(_)) && !held::is_blocked(log)
 }
 
 #[cfg(test)]
