@@ -45,15 +45,6 @@ fn a_queue_of_jobs_keeps_everything_for_its_first_worker() {
 }
 
 #[test]
-fn keep_unread_drops_nothing_before_the_first_subscriber() {
-    let broker = Broker::start();
-    run(&broker, "create q --partitions 1 --max-bytes 1MiB --when-full drop_oldest --keep-unread").text();
-    let value = vec![b'x'; 100_000];
-    let accepted = (0..20).filter(|_| broker.run_with(&["put", "q", "--topic", "t"], &value).code == Some(0)).count();
-    assert_eq!((accepted, broker.scan("q", 0).len()), (10, 10));
-}
-
-#[test]
 #[ignore = "needs faketime"]
 fn only_a_queue_without_a_chosen_ttl_holds_for_every_subscriber() {
     let data = tempfile::tempdir().unwrap();

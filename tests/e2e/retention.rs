@@ -162,18 +162,24 @@ fn what_is_unread_is_kept() {
     assert!(broker.metrics().sum("hqueue_dropped_messages_total", &[]) >= 200.0);
 }
 
-/// Nobody reads: nothing is unread. Whoever comes is counted on from then on, and no longer once it is deleted.
+/// Without a subscriber, everything waits for the first one. A later one counts until it is deleted.
 #[test]
 fn subscribers_come_and_go() {
-    let (broker, _consumer) = kept();
+    let (broker, mut consumer) = kept();
     broker.run(&["delete_subscriber", "q", "s", "--yes"]).text();
+    let ids = fill_with_unread(&broker);
+    consumer.resume();
+    broker.subscribe("q", "s", &consumer.address(), &QUICK);
+    wait("all are delivered", PATIENCE, || consumed(&consumer).len() == ids.len());
     put_more(&broker, 0..200);
-    assert_eq!(put(&broker, 0, 0).map(drop), Ok(()), "without subscribers there is always room");
     for (name, partition) in [("all", None), ("half", Some("1"))] {
         let words = ["add_subscriber", "q", name, "--from", "earliest"];
         let words = [&words[..], &partition.map_or(vec![], |p| vec!["--partition", p])].concat();
         broker.run(&words).text();
-        wait("it is full", PATIENCE, || put(&broker, 1, 0).is_err());
+        wait("it is full", PATIENCE, || {
+            broker.wait_for_no_lag("q", "s");
+            put(&broker, 1, 0).is_err()
+        });
         assert!(broker.scan("q", 1).len() > 10, "what it wants is there");
         broker.run(&["delete_subscriber", "q", name, "--yes"]).text();
         put_more(&broker, 0..100);

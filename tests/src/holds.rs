@@ -41,7 +41,7 @@ pub fn check_jobs_outlast_the_ttl(broker: &mut Broker) {
         broker.restart();
     }
     run(broker, "alter q --ttl 2s --yes").text();
-    run(broker, "seek q tasks earliest --yes").text();
+    run(broker, "seek q tasks earliest").text();
     run(broker, "unpause q tasks").text();
     wait("the job has run and expired", PATIENCE, || stored(broker).is_empty());
     assert_eq!(receiver.bodies(), ["finished", "held"]);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use hqueue_protocol::generated::{TQueueSpec, TSubscriberSpec};
+use hqueue_protocol::generated::{TFetch, TQueueSpec, TSubscriberSpec};
 use hqueue_protocol::rpc;
 use tokio::time::{Instant, sleep};
 
@@ -58,6 +58,7 @@ async fn scenario() {
         join_all((0..3).map(produce)),
         consume_briefly(&cluster, &consumer),
         operate(&cluster, "q", 4, &history, until),
+        join_all((0..4).map(|partition| scan(&cluster, partition, until))),
         raise_ttl(&cluster),
         step_clock(),
     );
@@ -94,6 +95,17 @@ async fn consume_briefly(cluster: &Cluster, consumer: &Consumer) {
     let _running = consumer.clone().start(cluster, &host);
     sleep(millis(0..10_000)).await;
     host.crashed.cancel();
+}
+
+/// A read makes expiry final, so this finds the moments in which a message is not held.
+async fn scan(cluster: &Cluster, partition: i16, until: Instant) {
+    let client = cluster.client().with_call_timeout(Duration::from_secs(1));
+    let what = TFetch { position: Some("earliest".to_owned()), max_messages: Some(1), ..TFetch::default() };
+    let args = rpc::FetchArgs { queue_name: "q".into(), partition, what };
+    while Instant::now() < until {
+        let _ = client.call::<rpc::Fetch>(&args).await;
+        sleep(millis(1..60)).await;
+    }
 }
 
 /// The call may fail.

@@ -59,7 +59,7 @@ impl StoreError {
 fn full_text(queue: &str, put_bytes: u64, used_bytes: u64, limit_bytes: u64, keeps_unread: bool) -> String {
     let until = match (put_bytes > limit_bytes, keeps_unread) {
         (true, _) => "it never fits",
-        (false, true) => "unconsumed messages are kept until they expire",
+        (false, true) => "unconsumed messages are kept",
         (false, false) => "there is room again once messages expire or are truncated",
     };
     format!(

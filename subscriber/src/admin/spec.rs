@@ -25,7 +25,7 @@ pub struct QueueSpec {
     pub max_bytes: Option<i64>,
     /// The policy at the size limit.
     pub when_full: WhenFull,
-    /// With `DropOldest`: keep unconsumed messages until they expire, and reject puts instead.
+    /// With `DropOldest`: keep unconsumed messages, and reject puts instead.
     pub keep_unread: bool,
     /// How long idempotency keys are remembered: 1 s to 24 h, by default 2 minutes.
     pub dedup_window: Option<Duration>,

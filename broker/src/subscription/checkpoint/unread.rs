@@ -313,9 +313,8 @@ impl Unread {
         if let Some(holds) = &self.holds {
             holds.set(partition, kept.held);
         }
-        if let Err(error) = self.store.keep_from(partition, kept.unread) {
-            tracing::warn!(partition, "cannot report unread positions to the store: {error}");
-        }
+        // This fails only if the queue is closed or lacks the partition, and then there is nothing to keep.
+        let _ = self.store.keep_from(partition, kept.unread);
     }
 }
 
