@@ -249,7 +249,7 @@ pub struct NewQueue {
     name: String,
     #[cfg_attr(feature = "openapi", schema(minimum = 1, maximum = 32767, default = 4))]
     partitions: Option<i32>,
-    /// The default is 7 days.
+    /// By default, a message is kept for 7 days, and until every subscriber has finished it.
     #[cfg_attr(feature = "openapi", schema(minimum = 1, example = 86400))]
     ttl_seconds: Option<i64>,
     /// Instead of `ttl_seconds`: a duration such as `7 days`.

@@ -138,8 +138,8 @@ table! {
          that takes about ten minutes. Busy replies and refused connections do not count.";
     "give-up-after" AGE: GIVE_UP_AFTER,
         "Make a dead letter of a message that is still unfinished at this age. That also happens while the subscriber is paused \
-         or has no consumer. With ttl, it happens shortly before the message would expire. With never, the message is lost when \
-         it expires.";
+         or has no consumer. Until then, the message does not expire. With ttl, it happens shortly before the queue's TTL \
+         ends.";
     "on-poison" WHAT: keywords!(on_poison, "dead-letter" => OnPoison::DeadLetter; "block" => OnPoison::Block),
         "Choose what happens to a message that is out of attempts. With dead-letter, it is set aside for `hqueue dlq`, and \
          delivery continues. With block, the messages ordered after it wait for `hqueue resume` or `hqueue skip`.";

@@ -31,8 +31,8 @@ pub(crate) struct Alter {
     partitions: Option<i32>,
     /// Keep messages and dead letters for this long.
     ///
-    /// It applies to stored messages too, so a shorter time deletes the older ones, consumed or not. A longer time does not bring
-    /// expired messages back.
+    /// It applies to stored messages too, so a shorter time deletes the older ones, consumed or not, apart from
+    /// unfinished jobs. A longer time does not bring expired messages back.
     #[arg(long, value_name = "DURATION", value_parser = values::ttl)]
     ttl: Option<i64>,
     /// Limit the queue's size, such as 10GB, or remove the limit with "none".

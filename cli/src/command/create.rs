@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use hqueue::{Compression, QueueSpec};
 use hqueue_protocol::duration;
+use hqueue_protocol::limits::DEFAULT_TTL_SECONDS;
 
 use super::key_value;
 use crate::confirm::done;
@@ -124,7 +125,8 @@ impl Create {
             created = admin.create_queue(&spec) => created?,
             Some(failure) = show_progress(&self.connection, &spec) => return Err(failure),
         };
-        let (plural, ttl) = (if spec.partitions == 1 { "" } else { "s" }, Duration::from_secs(spec.ttl_seconds.unsigned_abs()));
+        let plural = if spec.partitions == 1 { "" } else { "s" };
+        let ttl = Duration::from_secs(self.ttl.unwrap_or(DEFAULT_TTL_SECONDS).unsigned_abs());
         done(format_args!(
             "created queue {} with {} partition{plural} and a TTL of {}",
             spec.name,
