@@ -58,6 +58,7 @@ mod interrupt;
 mod isolation;
 mod job_changes;
 mod job_ids;
+mod job_names;
 mod job_runs;
 mod jobs;
 mod key_ordering;

@@ -23,7 +23,7 @@ use crate::delayed::Scheduler;
 use crate::memory::{Budget, ReleaseBudget, Tenant};
 use crate::partition::{CommitWaiters, TopicFilter, number_after};
 use crate::refusal::Refusal;
-use crate::subscription::{FailureRows, Journal, RecordTable, Subscription, SubscriptionWorker, Unread};
+use crate::subscription::{FailureRows, Journal, RecordTable, Subscription, SubscriptionWorker, TASK_SUBSCRIBER, Unread};
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
@@ -216,6 +216,12 @@ impl Queue {
         former.sort_unstable();
         former.dedup();
         NamePlaces { home, former, among: record.partitions }
+    }
+
+    /// Whether its messages are jobs: tasks or Celery have created it, or it has the subscriber of task workers.
+    pub fn has_jobs(&self) -> bool {
+        let is_for_jobs = self.record.lock().0.is_for_jobs();
+        is_for_jobs || self.subscriptions.read().contains_key(TASK_SUBSCRIBER)
     }
 
     /// Whether an idempotency key that was stored before this moment may be unexpired.

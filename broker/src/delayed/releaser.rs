@@ -302,6 +302,7 @@ impl Releaser {
             Rejection::TooLarge(_) => Refusal::new(TErrorCode::TOO_LARGE, rejection),
             Rejection::EarlierFailed => Refusal::busy(rejection).because(TErrorReason::EARLIER_FAILED),
             Rejection::NotPending => Refusal::not_found(rejection),
+            Rejection::NameInUse(_) => Refusal::new(TErrorCode::EXISTS, rejection),
             _ => Refusal::invalid(rejection),
         };
         Ok(results.into_iter().map(|result| result.map_err(refusal)).collect())

@@ -1,6 +1,7 @@
 """Named jobs, and delayed jobs of one key, share their calls."""
 
 import time
+from datetime import datetime, timedelta, timezone
 
 import pytest
 from proxy import Proxy
@@ -64,12 +65,24 @@ def test_delayed_jobs_of_one_key_share_a_call(broker: Broker, serve: Serve, prox
 
 
 def test_the_jobs_of_a_name_take_effect_in_order(broker: Broker, serve: Serve, proxy: Proxy) -> None:
-    later = [f"report a name=n0 delay={HOUR}", "mail plain", f"report b name=n1 delay={HOUR} if-pending=keep", f"report c name=s every={HOUR}"]
+    day = 24 * HOUR
+    later = [f"mail a name=n0 delay={day}", "mail plain", f"mail b name=n1 delay={day} if-pending=keep", f"report c name=s every={day}"]
     web = serve(proxy.url, "mail", "report")
     assert web.many(reminders() + later) == ["return", str(COUNT + 4)]
-    assert web.together(f"report d name=n{n} delay={HOUR}" for n in range(2, 10)) == []
-    assert {name for name, row in pending(broker).items() if row["topic"] == "report"} == {"n0", "s", *(f"n{n}" for n in range(2, 10))}
+    assert web.together(f"mail d name=n{n} delay={day}" for n in range(2, 10)) == []
+    midway = (datetime.now(timezone.utc) + timedelta(hours=12)).isoformat()
+    moved = {name for name, row in pending(broker).items() if row["deliver_at"] > midway}
+    assert moved == {"n0", "s", *(f"n{n}" for n in range(2, 10))}
     assert (count_delayed(broker), scripts(broker)) == (COUNT + 1, ["plain"])
+
+
+def test_a_job_with_the_name_of_another_task_is_refused_alone(broker: Broker, serve: Serve) -> None:
+    web = serve(broker.url, "mail", "report")
+    assert web.many(reminders()) == ["return", str(COUNT)]
+    jobs = [f"report {n} name={name} delay={HOUR}" for n, name in enumerate(["a", "n1", "b"])]
+    assert [failure[:2] for failure in web.together(jobs)] == [["1", "EXISTS"]]
+    assert {name for name, row in pending(broker).items() if row["topic"] == "report"} == {"a", "b"}
+    assert count_delayed(broker) == COUNT + 2
 
 
 def test_a_lost_reply_repeats_only_the_jobs_that_are_not_due_soon(broker: Broker, serve: Serve, proxy: Proxy) -> None:

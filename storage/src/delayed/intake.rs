@@ -7,6 +7,7 @@ use super::handle::Handle;
 use super::idempotency::KnownKeys;
 use super::last_run;
 use super::name::PutName;
+use super::name_rule::{NameOutcome, NameRequest, NameUse};
 use super::put::{MAX_PUT_BYTES, NewPut, PutChain, Rejection, Scheduled};
 use super::recurrence::Start;
 use super::review::tentative_time;
@@ -50,7 +51,7 @@ impl Intake {
         Ok(Self { update, keys, names, now_ms, key_time_ms })
     }
 
-    /// A put that is rejected or a duplicate changes nothing. `admit` is asked for the bytes by which the pending ones grow.
+    /// A put that is rejected or a duplicate removes nothing. `admit` is asked for the bytes by which the pending ones grow.
     pub(super) fn add(&mut self, mut put: NewPut, admit: &mut impl FnMut(u64) -> bool) -> Result<Scheduled, Rejection> {
         let chain = put.chain.take();
         if chain.as_ref().is_some_and(PutChain::has_failed) {
@@ -60,7 +61,8 @@ impl Intake {
     }
 
     fn decide(&mut self, put: NewPut, admit: &mut impl FnMut(u64) -> bool) -> Result<Scheduled, Rejection> {
-        let NewPut { due_ms, batch, key, period, declared_ms, mut label, keeps_pending, needs_pending, .. } = put;
+        let NewPut { due_ms, batch, key, period, declared_ms, mut label, keeps_pending, needs_pending, is_in_job_queue, .. } =
+            put;
         if let Some(earlier) = key.and_then(|key| self.keys.find(key, self.key_time_ms)) {
             return repeat_of(earlier);
         }
@@ -68,18 +70,27 @@ impl Intake {
         if is_schedule && batch.count() != 1 {
             return Err(Rejection::NotOneMessage);
         }
-        let pending = label.as_ref().and_then(|label| self.names.get(&label.name));
-        match pending {
-            Some(pending) if keeps_pending => return Ok(Scheduled { handle: pending.handle, duplicate: true, replaced: 0 }),
-            None if needs_pending => return Err(Rejection::NotPending),
-            _ => {}
+        let topic = batch.messages().next().and_then(Result::ok).ok_or(Rejection::Invalid)?.topic.to_vec();
+        let mut pending = None;
+        let mut unnamed = None;
+        if let Some((name, holder)) = label.as_ref().and_then(|label| self.names.get_key_value(&label.name)) {
+            let request = NameRequest { name, usage: NameUse { topic: &topic, is_schedule }, keeps_pending, is_in_job_queue };
+            match request.against(NameUse { topic: &holder.topic, is_schedule: holder.recurrence().is_some() })? {
+                NameOutcome::Keep => return Ok(Scheduled { handle: holder.handle, duplicate: true, replaced: 0 }),
+                NameOutcome::Replace => pending = Some(holder),
+                NameOutcome::Unname => unnamed = Some(name.clone()),
+            }
+        }
+        if needs_pending && pending.is_none() {
+            // The put goes on to the present partition of its name, so the name must be free in this one.
+            self.unname(unnamed);
+            return Err(Rejection::NotPending);
         }
         let kept = label.as_deref_mut().zip(pending).and_then(|(label, pending)| inherit_timing(label, pending, declared_ms));
         // The due time of a schedule carries its rhythm, so it stays even if it has passed.
         let due_ms = if is_schedule { due_ms } else { due_ms.max(self.now_ms) };
         let (due_ms, kind) = kept.unwrap_or((due_ms, if period.is_some() { Kind::Relative } else { Kind::Absolute }));
         let handle = self.update.next_handle(due_ms, self.now_ms);
-        let topic = batch.messages().next().and_then(Result::ok).ok_or(Rejection::Invalid)?.topic.to_vec();
         let body = stamp(batch.messages(), handle, label.as_deref()).map_err(|_| Rejection::Invalid)?;
         if body.len() > MAX_PUT_BYTES {
             return Err(Rejection::TooLarge(body.len()));
@@ -93,6 +104,7 @@ impl Intake {
         if let Some(pending) = pending {
             self.update.remove(pending);
         }
+        self.unname(unnamed);
         let put = DelayedPut { handle, messages: to_u32(batch.count()), bytes: to_u32(body.len()), topic, kind, label, last_run };
         self.update.insert_new(&put, body);
         if let Some(key) = key {
@@ -102,6 +114,12 @@ impl Intake {
             self.names.insert(name, put);
         }
         Ok(Scheduled { handle, duplicate: false, replaced })
+    }
+
+    fn unname(&mut self, name: Option<PutName>) {
+        if let Some(put) = name.and_then(|name| self.names.remove(&name)) {
+            self.update.unname(&put);
+        }
     }
 }
 

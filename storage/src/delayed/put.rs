@@ -9,6 +9,7 @@ use super::entry::{Label, Timing};
 use super::handle::Handle;
 use super::idempotency::PutKey;
 use super::name::PutName;
+use super::name_rule::NameConflict;
 use super::recurrence::{BadRecurrence, Recurrence, Start};
 use crate::expiry::GuardedTime;
 
@@ -46,6 +47,7 @@ pub struct NewPut {
     pub(super) label: Option<Box<Label>>,
     pub(super) keeps_pending: bool,
     pub(super) needs_pending: bool,
+    pub(super) is_in_job_queue: bool,
     pub(super) chain: Option<PutChain>,
 }
 
@@ -62,6 +64,7 @@ impl NewPut {
             label: None,
             keeps_pending: false,
             needs_pending: false,
+            is_in_job_queue: false,
             chain: None,
         }
     }
@@ -103,6 +106,12 @@ impl NewPut {
     #[must_use]
     pub fn need_pending(self, needs_pending: bool) -> Self {
         Self { needs_pending, ..self }
+    }
+
+    /// Whether the rules for [the names of jobs](super::NameRequest) apply to every put of the queue.
+    #[must_use]
+    pub fn in_job_queue(self, is_in_job_queue: bool) -> Self {
+        Self { is_in_job_queue, ..self }
     }
 
     /// Makes the put the next one of a chain.
@@ -160,6 +169,8 @@ pub enum Rejection {
     NotOneMessage,
     #[error("no put with this name is pending")]
     NotPending,
+    #[error("not stored: {0}")]
+    NameInUse(#[from] NameConflict),
     #[error("not stored, because an earlier request for its partition failed")]
     EarlierFailed,
 }

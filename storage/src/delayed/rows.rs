@@ -218,6 +218,14 @@ impl Update {
         }
     }
 
+    /// Frees the name of a single put, which stays pending under its handle.
+    pub(super) fn unname(&mut self, put: &DelayedPut) {
+        let Some(name) = put.name() else { return };
+        self.state.totals.named = self.state.totals.named.saturating_sub(1);
+        self.changes.push(Change::delete(name.row_key(), POSITION_BYTES + put.encode().len()));
+        self.changes.push(Change::put(key(DUE, put.handle), DelayedPut { label: None, ..put.clone() }.encode()));
+    }
+
     fn into_changes(self) -> Vec<Change> {
         let Self { state, mut changes } = self;
         // The sort is stable, so the last change of each row comes first and is kept.

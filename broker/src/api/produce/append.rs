@@ -152,7 +152,7 @@ impl PendingDelay {
         let messages = batch.count() as u64;
         let bytes = batch.byte_len() as u64;
         let awaited = memory.reserve(queue.uid, [&mut batch]);
-        let put = new_put(queue.name.as_str(), batch, options, key, now).map_err(|refusal| rejected(queue, refusal))?;
+        let put = new_put(queue, batch, options, key, now).map_err(|refusal| rejected(queue, refusal))?;
         Ok((put, Self { messages, bytes, is_named: options.naming.is_some(), awaited }))
     }
 

@@ -9,6 +9,7 @@ use hqueue_storage::delayed::{NewPut, PutKey, PutName, Recurrence, Start};
 use hqueue_storage::expiry::GuardedTime;
 use parking_lot::Mutex;
 
+use crate::catalog::Queue;
 use crate::refusal::Refusal;
 use crate::time::Moment;
 
@@ -17,7 +18,7 @@ const MAX_DELAY_DAYS: i64 = 366;
 const REMEMBERED_WARNINGS: usize = 256;
 
 pub(super) fn new_put(
-    queue: &str,
+    queue: &Queue,
     batch: PutBatch,
     options: &PublishOptions,
     key: Option<PutKey>,
@@ -31,6 +32,7 @@ pub(super) fn new_put(
     let name = PutName::new(naming.name.clone(), options.key.clone().unwrap_or_default()).map_err(Refusal::invalid)?;
     let put = match Recurrence::of(naming).map_err(Refusal::invalid)? {
         Some(recurrence) => {
+            let queue = queue.name.as_str();
             if let Some(warning) = recurrence.warning().filter(|warning| should_log(queue, warning)) {
                 tracing::warn!(queue, schedule = ?name.name(), event = "schedule_doubtful", "a schedule may not run as intended: {warning}");
             }
@@ -39,7 +41,7 @@ pub(super) fn new_put(
         }
         None => once(batch).named(name),
     };
-    check_delay(put.keep_pending(naming.keep_pending).need_pending(options.lookup_only), now)
+    check_delay(put.keep_pending(naming.keep_pending).need_pending(options.lookup_only).in_job_queue(queue.has_jobs()), now)
 }
 
 fn check_delay(put: NewPut, now: &GuardedTime) -> Result<NewPut, Refusal> {

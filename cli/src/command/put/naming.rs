@@ -14,7 +14,7 @@ use crate::values::cron_warning;
 pub(super) struct NamingFlags {
     /// Name a delayed put, so that it can be replaced or cancelled.
     ///
-    /// At most one put per key and name is pending. It needs --delay, --deliver-at, --cron or --every. All values form one put.
+    /// At most one put per key and name is pending, and a job's name belongs to its task. It needs --delay, --deliver-at, --cron or --every. All values form one put.
     #[arg(long, value_name = "NAME", value_parser = name, conflicts_with_all = ["partition", "idempotency_key", "retry_for"])]
     name: Option<String>,
     /// If the name is pending, replace that put or keep it.

@@ -200,7 +200,7 @@ impl Definitions<'_> {
             }
         }
         let (schedules, changes) =
-            self.plan_schedules(context, &name, &queue, declared).await?.into_iter().unzip::<_, _, _, Vec<_>>();
+            self.plan_schedules(context, &name, &queue, open.as_deref(), declared).await?.into_iter().unzip::<_, _, _, Vec<_>>();
         report.changes.extend(changes);
         Ok((Plan { queue, subscribers, schedules }, report))
     }
@@ -226,9 +226,10 @@ impl Definitions<'_> {
         context: RequestContext,
         name: &str,
         queue: &QueuePlan,
+        open: Option<&Queue>,
         declared: Vec<Declared>,
     ) -> Result<Vec<(Declared, Change)>, PlanError> {
-        let changed = self.schedules.plan(context, name, queue.create.is_none(), declared).await?;
+        let changed = self.schedules.plan(context, name, open, declared).await?;
         if !changed.is_empty() && queue.disable.is_none() && queue.record.state == QueueState::Disabled {
             return Err(Refusal::invalid(format!("queue {name} is disabled, so its schedules cannot be changed")).into());
         }

@@ -8,13 +8,14 @@ use hqueue_protocol::generated::{TDelayedPut, TErrorCode, TMessage};
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use hqueue_protocol::stored::{Naming, PublishOptions, PublishPart, PutBatch};
 use hqueue_protocol::{rpc, values};
-use hqueue_storage::delayed::{MAX_PUT_BYTES, Recurrence};
+use hqueue_storage::delayed::{MAX_PUT_BYTES, NameOutcome, NameRequest, NameUse, PutName, Recurrence};
 use serde_json::Value;
 
 use super::settings::{Given, PlanError, bytes, differences, table};
 use crate::api::admin::named_puts::NamedPuts;
 use crate::api::produce::producer::Producer;
 use crate::api::{CONCURRENT_REQUESTS, Caller, RequestContext};
+use crate::catalog::Queue;
 use crate::delayed::NameAction;
 use crate::memory::limit::check_headers;
 use crate::refusal::Refusal;
@@ -105,6 +106,7 @@ impl Declared {
         let listed = TDelayedPut {
             name: Some(naming.name),
             key: options.key.clone(),
+            topic: Some(topic.clone()),
             cron: naming.cron,
             time_zone: naming.time_zone,
             every_ms: naming.every_ms,
@@ -112,6 +114,17 @@ impl Declared {
             ..TDelayedPut::default()
         };
         Ok(Self { name: ScheduleName::of(&listed), warning, listed, options, batch })
+    }
+
+    /// Whether it would replace the pending put of its name. Fails if the put would be refused, so that nothing is half applied.
+    fn replaces(&self, pending: &TDelayedPut, is_in_job_queue: bool) -> Result<bool, Refusal> {
+        let key = self.options.key.clone().unwrap_or_default();
+        let name = PutName::new(self.name.name.clone(), key).map_err(Refusal::invalid)?;
+        let request = NameRequest { name: &name, usage: use_of_name(&self.listed), keeps_pending: false, is_in_job_queue };
+        match request.against(use_of_name(pending)) {
+            Ok(outcome) => Ok(outcome == NameOutcome::Replace),
+            Err(conflict) => Err(Refusal::new(TErrorCode::EXISTS, format!("schedule {:?}: {conflict}", name.name()))),
+        }
     }
 
     /// Returns `None` if the pending put of its name is the same.
@@ -137,21 +150,29 @@ impl Declared {
     }
 }
 
+fn use_of_name(put: &TDelayedPut) -> NameUse<'_> {
+    NameUse { topic: put.topic.as_deref().unwrap_or_default(), is_schedule: is_schedule(put) }
+}
+
 impl Schedules<'_> {
-    /// Returns the schedules that differ from what is pending, each with its change.
+    /// Returns the schedules that differ from what is pending, each with its change. `open` is `None` for a new queue.
     pub(super) async fn plan(
         self,
         context: RequestContext,
         queue: &str,
-        exists: bool,
+        open: Option<&Queue>,
         all: Vec<Declared>,
     ) -> Result<Vec<(Declared, Change)>, Refusal> {
         let compare = |declared: Declared| async move {
             let mut pending = None;
-            if exists {
+            if let Some(open) = open {
                 let key = declared.options.key.clone().unwrap_or_default();
-                pending =
-                    self.named_puts.search(context, queue.as_bytes(), declared.name.name.clone(), key, NameAction::Read).await?;
+                let found = self.named_puts.search(context, queue.as_bytes(), declared.name.name.clone(), key, NameAction::Read);
+                if let Some(found) = found.await?
+                    && declared.replaces(&found, open.has_jobs())?
+                {
+                    pending = Some(found);
+                }
             }
             Ok::<_, Refusal>(declared.change(queue, pending.as_ref()).map(|change| (declared, change)))
         };
