@@ -257,11 +257,20 @@ fn a_doubtful_expression_gets_a_warning_in_every_interface() {
         assert!(done.err.contains("warning"), "{}", done.err);
         assert_eq!(done.err.matches("0 9 */2 * +SAT").count(), 1, "{}", done.err);
     }
-    let definition = json!({"schedules": [{"name": "n", "topic": "t", "cron": "0 0 */90 * *"}]});
+    let definition = json!({"schedules": [{"name": "n", "topic": "t", "cron": "0 9 */3 * MON"}]});
     let result = Http::new(&broker).post("queues/q/definition", &definition);
-    assert!(result["notices"][0].as_str().unwrap().contains("--every 90d"), "{result}");
+    assert!(result["notices"][0].as_str().unwrap().contains("0 9 */3 * +MON"), "{result}");
     broker.stop();
     assert_eq!(broker.log().matches("schedule_doubtful").count(), 2);
+}
+
+#[test]
+fn a_step_beyond_its_field_is_refused_in_every_interface() {
+    let broker = broker();
+    broker.run(&["put", "q", "--topic=t", "--name=n", "--cron=0 0 */90 * *", "v"]).refused(1, &["--every 90d"]);
+    Http::new(&broker).send("POST", "queues/q/raw?topic=t&name=n&cron=*/90+*+*+*+*", "v").problem(400, "--every 90m");
+    broker.run_with(&["apply", "-"], DEFINITION.replace("0  3 * * *", "0 3 * * */14").as_bytes()).refused(2, &["--every 14d"]);
+    assert_eq!(pending(&broker, &[]).len(), 0);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The text of a cron expression: its stored spelling, how it is parsed, and the forms that are easily misread.
 
+use std::fmt;
+
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 
@@ -9,6 +11,42 @@ use super::recurrence::BadRecurrence;
 const RANGES: [(u32, u32); 5] = [(0, 59), (0, 23), (1, 31), (1, 12), (0, 6)];
 /// The longest interval that a schedule can have.
 const MAX_INTERVAL_DAYS: u32 = 366;
+static CYCLES: [Cycle; 5] = [
+    Cycle { length: 60, unit: "minutes", period: "hour" },
+    Cycle { length: 24, unit: "hours", period: "day" },
+    Cycle { length: 31, unit: "days", period: "month" },
+    Cycle { length: 12, unit: "months", period: "year" },
+    Cycle { length: 7, unit: "days", period: "week" },
+];
+
+/// After how many of its units a field starts again.
+#[derive(Debug, PartialEq, Eq)]
+struct Cycle {
+    length: u32,
+    unit: &'static str,
+    period: &'static str,
+}
+
+/// A step that goes beyond its field, such as `*/90` minutes, which cron takes as once an hour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub struct LongStep {
+    step: u32,
+    cycle: &'static Cycle,
+}
+
+impl fmt::Display for LongStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { step, cycle: Cycle { unit, period, .. } } = *self;
+        write!(f, "a cron expression cannot repeat every {step} {unit}, because a step starts again each {period}; ")?;
+        let suffix = match *unit {
+            "minutes" => 'm',
+            "hours" => 'h',
+            "days" if step <= MAX_INTERVAL_DAYS => 'd',
+            _ => return f.write_str("use @monthly or @daily instead, and let the handler skip occurrences by hq-due"),
+        };
+        write!(f, "use the option `every` instead, as in --every {step}{suffix}")
+    }
+}
 
 /// Normalizes spaces and letter case. A step such as `5/15` becomes `5-59/15`. Stored schedules have this form, and a
 /// repeated declaration is compared with it.
@@ -18,10 +56,8 @@ pub(super) fn normalize(typed: &str) -> Result<String, BadRecurrence> {
         return Ok(expression.to_ascii_lowercase());
     }
     let expression = expression.to_ascii_uppercase();
-    let Some([minutes, hours, ..]) = fields(&expression) else { return Err(BadRecurrence::Fields(expression)) };
-    // Cron would take `*/90` minutes as once an hour.
-    if longest_step(minutes) > 60 || longest_step(hours) > 24 {
-        return Err(BadRecurrence::Step(expression));
+    if fields(&expression).is_none() {
+        return Err(BadRecurrence::Fields(expression));
     }
     Ok(replace_steps(&mark_last_weekdays(&expression), |start, step, (first, last)| {
         if start == first.to_string() {
@@ -56,22 +92,13 @@ pub(super) fn parse(expression: &str) -> Result<Cron, BadRecurrence> {
 
 /// Says how a valid expression differs from what its author probably meant, and what to write instead.
 pub(super) fn warning(expression: &str) -> Option<String> {
-    let plain = without_steps_of_one(expression);
-    let fields = fields(&plain)?;
-    let reason = step_beyond_field(fields).or_else(|| unlike_crontab(fields))?;
+    let reason = unlike_crontab(fields(&without_steps_of_one(expression))?)?;
     Some(format!("the cron expression {expression:?} {reason}"))
 }
 
-fn step_beyond_field([_, _, days, months, weekdays]: [&str; 5]) -> Option<String> {
-    let limits = [(days, 31, "days", "month"), (weekdays, 7, "days", "week"), (months, 12, "months", "year")];
-    let (field, _, unit, period) = limits.into_iter().find(|(field, most, ..)| longest_step(field) > *most)?;
-    let step = longest_step(field);
-    let advice = if unit == "days" && step <= MAX_INTERVAL_DAYS {
-        format!("use an interval instead, as in --every {step}d")
-    } else {
-        "use @monthly or @daily instead, and let the handler skip occurrences by hq-due".to_owned()
-    };
-    Some(format!("repeats every {period} and not every {step} {unit}, because a step starts again each {period}; {advice}"))
+pub(super) fn long_step(expression: &str) -> Option<LongStep> {
+    let mut steps = fields(expression)?.into_iter().map(longest_step).zip(&CYCLES);
+    steps.find(|(step, cycle)| *step > cycle.length).map(|(step, cycle)| LongStep { step, cycle })
 }
 
 /// A crontab requires both kinds of day to match if either field starts with `*`, even if a step follows.
@@ -137,7 +164,7 @@ mod tests {
             assert_eq!(normalize(typed).unwrap(), stored);
             parse(stored).unwrap();
         }
-        for typed in ["60/5 * * * *", "0/0 * * * *", "0/90 * * * *", "/5 * * * *", "0 0 0/2 * *", "0 0 L/2 * *", "?/1 * * * *"] {
+        for typed in ["60/5 * * * *", "0/0 * * * *", "/5 * * * *", "0 0 0/2 * *", "0 0 L/2 * *", "?/1 * * * *"] {
             assert!(normalize(typed).and_then(|stored| parse(&stored)).is_err(), "{typed}");
         }
     }
@@ -153,21 +180,34 @@ mod tests {
 
     #[test]
     fn a_warning_names_forms_that_get_no_warning() {
-        for (doubtful, forms) in [
-            ("0 9 */2 * SAT", ["0 9 */2 * +SAT", "0 9 1-31/2 * SAT"]),
-            ("0 9 1-7 * */7", ["0 9 1-7 * +*/7", "0 9 1-7 * 0-6/7"]),
-            ("0 0 1 */18 *", ["@monthly", "@daily"]),
-        ] {
+        for (doubtful, forms) in
+            [("0 9 */2 * SAT", ["0 9 */2 * +SAT", "0 9 1-31/2 * SAT"]), ("0 9 1-7 * */7", ["0 9 1-7 * +*/7", "0 9 1-7 * 0-6/7"])]
+        {
             for form in forms {
                 assert!(warning(doubtful).unwrap().contains(form), "{form}");
                 assert_eq!(warning(form), None);
                 parse(form).unwrap();
             }
         }
-        assert!(warning("0 0 */90 * *").unwrap().ends_with("--every 90d"));
-        assert!(warning("0 0 * * */14").unwrap().ends_with("--every 14d"));
         for plain in ["0 9 */1 * 1-5", "0 9 */2 * */1", "0 9 */2 * ?", "0 9 1 * MON", "*/60 */24 1 */12 *"] {
-            assert_eq!(warning(plain), None);
+            assert_eq!((warning(plain), long_step(plain)), (None, None));
+        }
+    }
+
+    #[test]
+    fn a_step_beyond_its_field_says_what_to_use_instead() {
+        for (typed, advice) in [
+            ("0/90 * * * *", "--every 90m"),
+            ("*/1440 * * * *", "--every 1440m"),
+            ("0 1,0-23/36 * * *", "--every 36h"),
+            ("0 0 */90 * *", "--every 90d"),
+            ("0 0 * * */14", "--every 14d"),
+            ("0 0 */400 * *", "@daily"),
+            ("0 0 1 */18 *", "@monthly"),
+        ] {
+            let stored = normalize(typed).unwrap();
+            parse(&stored).unwrap();
+            assert!(long_step(&stored).unwrap().to_string().contains(advice), "{typed}");
         }
     }
 }

@@ -9,7 +9,7 @@ use super::last_run;
 use super::name::PutName;
 use super::name_rule::{NameOutcome, NameRequest, NameUse};
 use super::put::{MAX_PUT_BYTES, NewPut, PutChain, Rejection, Scheduled};
-use super::recurrence::Start;
+use super::recurrence::{Recurrence, Start};
 use super::review::tentative_time;
 use super::rows::{Rows, State, Update};
 use super::stamp::stamp;
@@ -66,7 +66,8 @@ impl Intake {
         if let Some(earlier) = key.and_then(|key| self.keys.find(key, self.key_time_ms)) {
             return repeat_of(earlier);
         }
-        let is_schedule = label.as_ref().is_some_and(|label| label.timing.is_some());
+        let recurrence = label.as_ref().and_then(|label| label.timing.as_ref()).map(|timing| &timing.recurrence);
+        let is_schedule = recurrence.is_some();
         if is_schedule && batch.count() != 1 {
             return Err(Rejection::NotOneMessage);
         }
@@ -85,6 +86,11 @@ impl Intake {
             // The put goes on to the present partition of its name, so the name must be free in this one.
             self.unname(unnamed);
             return Err(Rejection::NotPending);
+        }
+        if let Some(step) = recurrence.and_then(Recurrence::long_step)
+            && recurrence != pending.and_then(DelayedPut::recurrence)
+        {
+            return Err(Rejection::LongStep(step));
         }
         let kept = label.as_deref_mut().zip(pending).and_then(|(label, pending)| inherit_timing(label, pending, declared_ms));
         // The due time of a schedule carries its rhythm, so it stays even if it has passed.

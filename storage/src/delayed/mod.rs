@@ -30,6 +30,7 @@ mod waiting;
 mod zones;
 
 pub use entry::DelayedPut;
+pub use expression::LongStep;
 pub use handle::{Handle, InvalidHandle};
 pub use idempotency::PutKey;
 pub use last_run::LastRun;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use hqueue_protocol::stored::PutBatch;
 
 use super::entry::{Label, Timing};
+use super::expression::LongStep;
 use super::handle::Handle;
 use super::idempotency::PutKey;
 use super::name::PutName;
@@ -167,6 +168,8 @@ pub enum Rejection {
     Full(u64),
     #[error("a schedule has exactly one message")]
     NotOneMessage,
+    #[error(transparent)]
+    LongStep(LongStep),
     #[error("no put with this name is pending")]
     NotPending,
     #[error("not stored: {0}")]

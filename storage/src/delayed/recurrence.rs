@@ -4,7 +4,7 @@ use hqueue_protocol::stored::Naming;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use super::expression::{normalize, parse, warning};
+use super::expression::{LongStep, long_step, normalize, parse, warning};
 use super::zones;
 
 /// Long enough for a list of all minutes. Every listing and release reads the expressions of many schedules at once.
@@ -51,8 +51,6 @@ pub enum BadRecurrence {
         "invalid cron expression {0:?}: expected five fields, for the minute, hour, day of the month, month and day of the week"
     )]
     Fields(String),
-    #[error("invalid cron expression {0:?}: a step cannot go beyond its hour or day; use an interval instead")]
-    Step(String),
     #[error(
         "invalid cron expression {expression:?}: {reason} The fields take 0-59, 0-23, 1-31, 1-12 or JAN-DEC, and 0-7 or SUN-SAT, and a \
          range must ascend"
@@ -90,6 +88,15 @@ impl Recurrence {
         match self {
             Self::Every { .. } => None,
             Self::Cron { expression, .. } => warning(expression),
+        }
+    }
+
+    /// A rule that has one is valid only for a schedule that is stored with that rule already.
+    #[must_use]
+    pub fn long_step(&self) -> Option<LongStep> {
+        match self {
+            Self::Every { .. } => None,
+            Self::Cron { expression, .. } => long_step(expression),
         }
     }
 
@@ -239,9 +246,6 @@ mod tests {
     fn spelling_is_normalized_and_mistakes_are_named() {
         assert_eq!(cron(" 0  9 * *\tmon ", "asia/tokyo"), cron("0 9 * * MON", "Asia/Tokyo"));
         cron("*/60 */24 * * *", "UTC").unwrap();
-        for expression in ["*/90 * * * *", "0 1,0-23/36 * * *"] {
-            assert!(matches!(cron(expression, "UTC"), Err(BadRecurrence::Step(_))), "{expression}");
-        }
         for expression in ["0 0 30 2 *", "0 0 31 4,6 *"] {
             assert!(matches!(cron(expression, "UTC"), Err(BadRecurrence::NoMatch(_))), "{expression}");
         }

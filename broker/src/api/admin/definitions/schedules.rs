@@ -8,7 +8,7 @@ use hqueue_protocol::generated::{TDelayedPut, TErrorCode, TMessage};
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use hqueue_protocol::stored::{Naming, PublishOptions, PublishPart, PutBatch};
 use hqueue_protocol::{rpc, values};
-use hqueue_storage::delayed::{MAX_PUT_BYTES, NameOutcome, NameRequest, NameUse, PutName, Recurrence};
+use hqueue_storage::delayed::{LongStep, MAX_PUT_BYTES, NameOutcome, NameRequest, NameUse, PutName, Recurrence};
 use serde_json::Value;
 
 use super::settings::{Given, PlanError, bytes, differences, table};
@@ -35,6 +35,7 @@ pub struct Schedules<'a> {
 pub(super) struct Declared {
     pub(super) name: ScheduleName,
     pub(super) warning: Option<String>,
+    long_step: Option<LongStep>,
     /// The schedule as a listing would show it, so that the two can be compared.
     listed: TDelayedPut,
     options: PublishOptions,
@@ -80,6 +81,7 @@ impl Declared {
         options.check(None).map_err(Refusal::invalid)?;
         let recurrence = Recurrence::of(&naming).map_err(Refusal::invalid)?;
         let warning = recurrence.as_ref().and_then(Recurrence::warning);
+        let long_step = recurrence.as_ref().and_then(Recurrence::long_step);
         if let Some(Recurrence::Cron { expression, zone, .. }) = recurrence {
             naming.cron = Some(expression);
             naming.time_zone = Some(zone);
@@ -113,7 +115,7 @@ impl Declared {
             message: Some(TMessage::new(None, None, topic, value, headers)),
             ..TDelayedPut::default()
         };
-        Ok(Self { name: ScheduleName::of(&listed), warning, listed, options, batch })
+        Ok(Self { name: ScheduleName::of(&listed), warning, long_step, listed, options, batch })
     }
 
     /// Whether it would replace the pending put of its name. Fails if the put would be refused, so that nothing is half applied.
@@ -124,6 +126,14 @@ impl Declared {
         match request.against(use_of_name(pending)) {
             Ok(outcome) => Ok(outcome == NameOutcome::Replace),
             Err(conflict) => Err(Refusal::new(TErrorCode::EXISTS, format!("schedule {:?}: {conflict}", name.name()))),
+        }
+    }
+
+    fn check_step(&self, pending: Option<&TDelayedPut>) -> Result<(), Refusal> {
+        let is_stored = pending.is_some_and(|put| put.cron == self.listed.cron && put.time_zone == self.listed.time_zone);
+        match self.long_step {
+            Some(step) if !is_stored => Err(Refusal::invalid(format!("schedule {:?}: {step}", self.name.name))),
+            _ => Ok(()),
         }
     }
 
@@ -174,6 +184,7 @@ impl Schedules<'_> {
                     pending = Some(found);
                 }
             }
+            declared.check_step(pending.as_ref())?;
             Ok::<_, Refusal>(declared.change(queue, pending.as_ref()).map(|change| (declared, change)))
         };
         let changed: Vec<_> = stream::iter(all).map(compare).buffered(CONCURRENT_REQUESTS).try_collect().await?;

@@ -12,6 +12,11 @@ use crate::expiry::BELIEVED_AFTER_MS;
 const MINUTE_MS: i64 = 60_000;
 const EVERY_MINUTE: Recurrence = Recurrence::Every { ms: MINUTE_MS };
 
+pub(super) fn cron(expression: &str, zone: &str) -> Recurrence {
+    let naming = Naming { cron: Some(expression.to_owned()), time_zone: Some(zone.to_owned()), ..Naming::default() };
+    Recurrence::of(&naming).unwrap().unwrap()
+}
+
 impl Owner {
     pub(super) fn recurring(&self, key: &str, recurrence: Recurrence, start: Start, values: &[&str]) -> NewPut {
         NewPut::recurring(name(key, "n"), recurrence, start, &self.queue.store.now(), batch("t", values)).unwrap()
@@ -43,8 +48,8 @@ impl Owner {
         self.queue.store.delay_table().unwrap().scan(PARTITION, Bytes::from("f")..Bytes::from("g"), 100).await.unwrap()
     }
 
-    /// Stands for a broker that knows other time zones.
-    async fn rename_zone(&self, from: &[u8], to: &[u8]) {
+    /// Edits the stored rules. Another zone stands for a broker whose time zone database differs.
+    pub(super) async fn edit_rules(&self, from: &[u8], to: &[u8]) {
         let table = self.queue.store.delay_table().unwrap();
         let mut changes = Vec::new();
         for (key, value) in table.scan(PARTITION, Bytes::from("d")..Bytes::from("i"), 100).await.unwrap() {
@@ -137,13 +142,28 @@ async fn only_another_rule_or_another_start_moves_a_schedule() {
 }
 
 #[tokio::test]
+async fn a_step_beyond_its_field_is_accepted_only_where_it_is_stored() {
+    let rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let first = owner.declare("a", cron("0 0 */31 * *", "UTC"), Start::Now).await;
+    owner.edit_rules(b"*/31", b"*/90").await;
+    for (key, expression) in [("b", "0 0 */90 * *"), ("a", "0 0 */91 * *")] {
+        let put = owner.recurring(key, cron(expression, "UTC"), Start::Now, &[key]);
+        assert!(matches!(owner.put_all(vec![put]).await.unwrap()[..], [Err(Rejection::LongStep(_))]), "{key}");
+    }
+    assert_eq!(owner.declare("a", cron("0 0 */90 * *", "UTC"), Start::Now).await, first);
+    rig.clock.advance(first - START_MS + 1);
+    owner.release_due().await.unwrap();
+    assert_eq!((owner.occurrences("a").await, owner.schedule.renewal_error()), (vec![first], None));
+}
+
+#[tokio::test]
 async fn a_schedule_that_cannot_be_evaluated_is_reported_and_catches_up_later() {
     let rig = Rig::simulated();
     let mut owner = Owner::start(&rig).await;
-    let naming = Naming { cron: Some("* * * * *".to_owned()), time_zone: Some("Asia/Tokyo".to_owned()), ..Naming::default() };
-    let first = owner.declare("tokyo", Recurrence::of(&naming).unwrap().unwrap(), Start::Now).await;
+    let first = owner.declare("tokyo", cron("* * * * *", "Asia/Tokyo"), Start::Now).await;
     owner.declare("other", EVERY_MINUTE, Start::At(first)).await;
-    owner.rename_zone(b"Tokyo", b"Tokyx").await;
+    owner.edit_rules(b"Tokyo", b"Tokyx").await;
     rig.clock.advance(first - START_MS + 1);
     for _ in 0..4 {
         owner.release_due().await.unwrap();
@@ -152,7 +172,7 @@ async fn a_schedule_that_cannot_be_evaluated_is_reported_and_catches_up_later() 
     }
     assert_eq!((owner.occurrences("tokyo").await.len(), owner.occurrences("other").await.len()), (1, 4));
 
-    owner.rename_zone(b"Tokyx", b"Tokyo").await;
+    owner.edit_rules(b"Tokyx", b"Tokyo").await;
     owner.release_due().await.unwrap();
     assert_eq!(owner.occurrences("tokyo").await, [first, first + MINUTE_MS]);
     assert_eq!(owner.schedule.renewal_error(), None);
