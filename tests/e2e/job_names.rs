@@ -1,8 +1,9 @@
 //! A name never drops the job of another task, or a schedule.
 
-use hqueue_tests::Broker;
-use hqueue_tests::http::Http;
+use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient};
+use hqueue_tests::http::{Http, text};
 use hqueue_tests::schedules::pending;
+use hqueue_tests::{Broker, refusal};
 use serde_json::{Value, json};
 
 fn job_queue(partitions: i32) -> Broker {
@@ -72,4 +73,24 @@ fn a_definition_with_the_name_of_another_task_changes_nothing() {
     let schedules = ["other", "n"].map(|name| json!({"name": name, "topic": "preview", "every": "1h"}));
     Http::new(&broker).send("POST", "queues/q/definition", json!({"schedules": schedules})).problem(409, "another task");
     assert_eq!(pending(&broker, &[]), before);
+}
+
+#[test]
+fn a_cancel_by_name_refuses_the_id_of_a_job_but_no_name_that_looks_like_one() {
+    let broker = job_queue(2);
+    let cancel = |name: &str| broker.gateway().cancel_named("q".into(), name.to_owned(), Vec::new());
+    let delayed = put(&broker, "topic=mail&delay=1h")["handle"].clone();
+    let queued = broker.run(&["put", "q", "--topic=mail", "--format=json", "{}"]).json()["job_id"].clone();
+    for job in [text(&delayed), text(&queued)] {
+        let error = refusal(cancel(job));
+        assert!(error.code == TErrorCode::INVALID && error.message.contains("cancel_job"), "{error:?}");
+    }
+    assert_eq!(pending(&broker, &[]).len(), 1);
+
+    for name in ["d41d8cd98f00b204e9800998ecf8427e", "d41d8cd98f000001e9800998ecf8427e", "2027-01-09", "1-2-3"] {
+        put(&broker, &format!("topic=mail&name={name}&delay=1h"));
+        assert_eq!([cancel(name).unwrap(), cancel(name).unwrap()], [true, false], "{name}");
+    }
+    put(&broker, &format!("topic=mail&name={}&delay=1h", text(&queued)));
+    assert!(cancel(text(&queued)).unwrap());
 }

@@ -57,6 +57,17 @@ impl JobStatuses {
         Ok(outcome.into_wire(job.to_string()))
     }
 
+    /// Whether the queue has a trace of a job with this id. A hash or a date can have the form of one.
+    pub async fn is_job_id(&self, context: RequestContext, queue_name: Vec<u8>, text: &str) -> Result<bool, Refusal> {
+        let Ok(job) = text.parse::<JobId>() else { return Ok(false) };
+        if job.partition() >= self.broker.registry.find(&queue_name).await?.partitions() {
+            return Ok(false);
+        }
+        let status =
+            self.get(context, rpc::GetJobStatusArgs { queue_name, job_id: text.to_owned(), subscriber: Vec::new() }).await?;
+        Ok(!matches!(status.reason.as_deref(), Some("not_found" | "gone")))
+    }
+
     /// The outcome of a job in one of this broker's partitions, and the id of its message once it has one.
     pub async fn look_up(
         &self,

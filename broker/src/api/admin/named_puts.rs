@@ -10,6 +10,7 @@ use hqueue_protocol::{duration, rpc};
 use hqueue_storage::delayed::{PutName, Recurrence};
 
 use super::delayed::{DelayedAdmin, slice, wire_put};
+use super::job_status::JobStatuses;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::delayed::{Listed, NameAction};
@@ -21,11 +22,12 @@ use crate::refusal::Refusal;
 pub struct NamedPuts {
     broker: Arc<Context>,
     delayed: Arc<DelayedAdmin>,
+    statuses: Arc<JobStatuses>,
 }
 
 impl NamedPuts {
-    pub const fn new(broker: Arc<Context>, delayed: Arc<DelayedAdmin>) -> Self {
-        Self { broker, delayed }
+    pub const fn new(broker: Arc<Context>, delayed: Arc<DelayedAdmin>, statuses: Arc<JobStatuses>) -> Self {
+        Self { broker, delayed, statuses }
     }
 
     pub async fn find(&self, context: RequestContext, args: rpc::FindNamedArgs) -> Result<Vec<TDelayedPut>, Refusal> {
@@ -34,7 +36,15 @@ impl NamedPuts {
     }
 
     pub async fn cancel(&self, context: RequestContext, args: rpc::CancelNamedArgs) -> Result<bool, Refusal> {
-        Ok(self.search(context, &args.queue_name, args.name, args.key, NameAction::Cancel).await?.is_some())
+        let rpc::CancelNamedArgs { queue_name, name, key } = args;
+        let was_pending = self.search(context, &queue_name, name.clone(), key, NameAction::Cancel).await?.is_some();
+        if !was_pending && self.statuses.is_job_id(context, queue_name, &name).await.map_err(Refusal::not_stored)? {
+            let advice = "use the SDK's cancel_job or cancelJob, or `hqueue cancel QUEUE JOB_ID`";
+            return Err(Refusal::invalid(format!(
+                "nothing was cancelled: this call takes a name, but {name:?} is a job id; {advice}"
+            )));
+        }
+        Ok(was_pending)
     }
 
     /// Describes the stored rule if it differs from the given one. Only a broker knows which spellings mean the same.
