@@ -80,7 +80,7 @@ fn a_cancel_by_name_refuses_the_id_of_a_job_but_no_name_that_looks_like_one() {
     let broker = job_queue(2);
     let cancel = |name: &str| broker.gateway().cancel_named("q".into(), name.to_owned(), Vec::new());
     let delayed = put(&broker, "topic=mail&delay=1h")["handle"].clone();
-    let queued = broker.run(&["put", "q", "--topic=mail", "--format=json", "{}"]).json()["job_id"].clone();
+    let queued = put(&broker, "topic=mail")["job_ids"][0].clone();
     for job in [text(&delayed), text(&queued)] {
         let error = refusal(cancel(job));
         assert!(error.code == TErrorCode::INVALID && error.message.contains("cancel_job"), "{error:?}");

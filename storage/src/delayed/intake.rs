@@ -10,7 +10,7 @@ use super::name::PutName;
 use super::name_rule::{NameOutcome, NameRequest, NameUse};
 use super::put::{MAX_PUT_BYTES, NewPut, PutChain, Rejection, Scheduled};
 use super::recurrence::{Recurrence, Start};
-use super::review::tentative_time;
+use super::review::corrected_time;
 use super::rows::{Rows, State, Update};
 use super::stamp::stamp;
 use crate::store::StoreError;
@@ -137,7 +137,7 @@ fn inherit_timing(label: &mut Label, pending: &DelayedPut, now_ms: i64) -> Optio
         return None;
     }
     new.start = old.start;
-    Some(tentative_time(pending, now_ms).unwrap_or((pending.handle.due_ms, pending.kind)))
+    Some(corrected_time(pending, Some(now_ms)).unwrap_or((pending.handle.due_ms, pending.kind)))
 }
 
 pub(super) const fn repeat_of((handle, has_same_content): (Handle, bool)) -> Result<Scheduled, Rejection> {

@@ -12,6 +12,7 @@ mod handle;
 mod idempotency;
 mod intake;
 mod last_run;
+mod moves;
 mod name;
 mod name_rule;
 mod origins;

@@ -130,16 +130,20 @@ impl Recurrence {
 
     /// Like [`next`](Self::next), after an occurrence whose time may have been computed by other rules of the zone.
     pub(super) fn successor(&self, released_ms: i64, now_ms: i64) -> Result<i64, BadRecurrence> {
-        let moved_ms = match self {
+        self.next(self.corrected(released_ms).map_or(released_ms, |corrected_ms| corrected_ms.max(released_ms)), now_ms)
+    }
+
+    /// The time that a stored occurrence has by the present rules of its zone, if that is another one.
+    pub(super) fn corrected(&self, stored_ms: i64) -> Option<i64> {
+        match self {
             Self::Every { .. } => None,
-            Self::Cron { expression, zone } => moved_later(expression, zone, released_ms),
-        };
-        self.next(moved_ms.unwrap_or(released_ms), now_ms)
+            Self::Cron { expression, zone } => nearest_match(expression, zone, stored_ms),
+        }
     }
 }
 
-/// A stored time whose time of day no longer matches stands for the nearest match. Returns that match, unless it is earlier.
-fn moved_later(expression: &str, zone: &str, stored_ms: i64) -> Option<i64> {
+/// A stored time whose time of day no longer matches stands for the nearest match, or the earlier of two.
+fn nearest_match(expression: &str, zone: &str, stored_ms: i64) -> Option<i64> {
     let pattern = parse(expression).ok()?.pattern;
     let local = find_zone(zone).ok()?.to_datetime(Timestamp::from_millisecond(stored_ms).ok()?);
     let hour = u32::try_from(local.hour()).ok()?;
@@ -147,11 +151,13 @@ fn moved_later(expression: &str, zone: &str, stored_ms: i64) -> Option<i64> {
     if pattern.hour_match(hour).ok()? && pattern.minute_match(minute).ok()? {
         return None;
     }
+    let after = |ms: i64| next_match(expression, zone, ms).ok();
     // At the end of a daylight saving gap, this is the stored time itself.
-    let later_ms = next_match(expression, zone, stored_ms - 1).ok()?;
+    let later_ms = after(stored_ms - 1)?;
     let distance_ms = later_ms - stored_ms;
-    let is_nearest = next_match(expression, zone, stored_ms - distance_ms - 1).ok()? == later_ms;
-    (is_nearest && distance_ms <= MAX_ZONE_CHANGE_MS).then_some(later_ms)
+    let matches = std::iter::successors(after(stored_ms - distance_ms.min(MAX_ZONE_CHANGE_MS) - 1), |ms| after(*ms));
+    let earlier_ms = matches.take_while(|ms| *ms < stored_ms).last();
+    earlier_ms.or_else(|| (1..=MAX_ZONE_CHANGE_MS).contains(&distance_ms).then_some(later_ms))
 }
 
 fn next_match(expression: &str, zone: &str, after_ms: i64) -> Result<i64, BadRecurrence> {
@@ -204,6 +210,7 @@ mod tests {
                     assert_eq!(recurrence.successor(*last, now_ms), Ok(*next), "{expression} after {last} at {now_ms}");
                 }
                 assert_eq!(recurrence.first(Start::At(*next), 0), Ok(*next), "{expression} from {next}");
+                assert_eq!(recurrence.corrected(*next), None, "{expression} at {next}");
             }
         }
     }
@@ -219,11 +226,9 @@ mod tests {
         ] {
             for minutes in [-180, -60, -15, 0, 30, 60, 180] {
                 let stored_ms = ms(released) + minutes * 60_000;
-                assert_eq!(
-                    cron(expression, "UTC").unwrap().successor(stored_ms, stored_ms + 1),
-                    Ok(ms(next)),
-                    "{expression} {minutes}"
-                );
+                let recurrence = cron(expression, "UTC").unwrap();
+                assert_eq!(recurrence.corrected(stored_ms), (minutes != 0).then(|| ms(released)), "{expression} {minutes}");
+                assert_eq!(recurrence.successor(stored_ms, stored_ms + 1), Ok(ms(next)), "{expression} {minutes}");
             }
         }
     }

@@ -16,6 +16,7 @@ use super::handle::Handle;
 use super::idempotency::{self, KnownKeys, PutKey};
 use super::intake::{Intake, repeat_of};
 use super::last_run;
+use super::moves::Moves;
 use super::name::PutName;
 use super::origins::Origins;
 use super::put::{Cancellation, NewPut, PutChain, Rejection, Scheduled};
@@ -290,8 +291,10 @@ impl Schedule {
         let shifted_at_ms = self.follow_clock();
         // If the clock has stepped back since the caller read it, the shifts apply to the new time.
         let now_ms = if self.order.is_shifted() { now_ms.min(shifted_at_ms) } else { now_ms };
-        if self.review.take_turn(self.order.next_due_ms(self.state.head) < now_ms) {
-            return self.review_page(reserve).await.map(|()| 0);
+        let is_release_due = self.order.next_due_ms(self.state.head) < now_ms;
+        if self.review.take_turn(is_release_due, now_ms) {
+            let moves = self.review.step(&self.rows, self.store.now().latest_ms).await?;
+            return self.write_moves(Update::of(self.state), moves, reserve).await.map(|()| 0);
         }
         let mut puts = self.order.due(&self.rows, self.state.head, now_ms, RELEASE_MESSAGES).await?;
         if puts.is_empty() && self.order.is_shifted() && self.next_key_sweep_ms() >= now_ms {
@@ -349,10 +352,15 @@ impl Schedule {
         self.commit(update).await.map(|()| messages)
     }
 
-    async fn review_page<F: Future>(&mut self, reserve: impl FnOnce(usize) -> F) -> Result<(), StoreError> {
-        let mut update = Update::of(self.state);
-        let now_ms = self.store.now().latest_ms;
-        let _memory = self.review.step(&self.rows, &mut update, now_ms, reserve).await?;
+    async fn write_moves<F: Future>(
+        &mut self,
+        mut update: Update,
+        moves: Moves,
+        reserve: impl FnOnce(usize) -> F,
+    ) -> Result<(), StoreError> {
+        let read = moves.add_to(&mut update, &self.rows, self.store.now().latest_ms, reserve).await;
+        // The pass has gone on to its next page, so it has to start again.
+        let _memory = read.inspect_err(|_| self.is_loaded = false)?;
         if update.changes.is_empty() {
             return Ok(());
         }
@@ -392,7 +400,7 @@ impl Schedule {
         }
         let now = self.store.now();
         self.order.set_shifts(self.origins.shifts(&now), self.state.head);
-        self.review.follow_clock(&self.state, now.latest_ms);
+        self.review.follow(&self.state, now.latest_ms);
         now.earliest_ms
     }
 

@@ -52,7 +52,7 @@ impl Owner {
     pub(super) async fn edit_rules(&self, from: &[u8], to: &[u8]) {
         let table = self.queue.store.delay_table().unwrap();
         let mut changes = Vec::new();
-        for (key, value) in table.scan(PARTITION, Bytes::from("d")..Bytes::from("i"), 100).await.unwrap() {
+        for (key, value) in table.scan(PARTITION, Bytes::from("d")..Bytes::from("i"), 10_000).await.unwrap() {
             if let Some(at) = value.windows(from.len()).position(|window| window == from) {
                 changes.push(Change::put(key, [&value[..at], to, &value[at + from.len()..]].concat()));
             }

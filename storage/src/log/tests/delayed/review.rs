@@ -1,8 +1,7 @@
-//! Schedules recover from a wrong clock.
-
-use hqueue_protocol::stored::Naming;
+//! Schedules recover from a wrong clock, and follow the new rules of a time zone.
 
 use super::names::name;
+use super::recurring::cron;
 use super::*;
 use crate::delayed::{Recurrence, Start};
 use crate::disk::PowerCut;
@@ -13,8 +12,7 @@ const DAY_MS: i64 = 24 * HOUR_MS;
 const HOURLY: Recurrence = Recurrence::Every { ms: HOUR_MS };
 
 fn hourly_rules() -> [Recurrence; 2] {
-    let naming = Naming { cron: Some("@hourly".to_owned()), ..Naming::default() };
-    [HOURLY, Recurrence::of(&naming).unwrap().unwrap()]
+    [HOURLY, cron("@hourly", "UTC")]
 }
 
 impl Owner {
@@ -119,4 +117,55 @@ async fn all_schedules_return_once_a_correction_is_believed() {
     let listed = owner.schedule.list_recurring(None, 1000).await.unwrap();
     assert_eq!(listed.iter().map(|put| put.handle.due_ms()).collect::<Vec<_>>(), [START_MS + HOUR_MS; 603]);
     assert_eq!(owner.schedule.totals(), totals);
+}
+
+/// The zones that are an hour ahead of `Etc/GMT-2` and an hour behind it, and how their times of day differ.
+const NEW_RULES: [(&str, i64); 2] = [("Etc/GMT-3", -HOUR_MS), ("Etc/GMT-1", HOUR_MS)];
+
+#[tokio::test]
+async fn the_pending_occurrence_follows_new_rules_of_its_zone_and_runs_once() {
+    for (zone, shift_ms) in NEW_RULES {
+        for is_restarted in [false, true] {
+            let mut rig = Rig::simulated();
+            let mut owner = Owner::start(&rig).await;
+            let due_ms = owner.declare("a", cron("0 9 1 6 *", "Etc/GMT-2"), Start::Now).await + shift_ms;
+            owner.edit_rules(b"Etc/GMT-2", zone.as_bytes()).await;
+            if is_restarted {
+                owner = owner.restart_at(&mut rig, START_MS).await;
+            } else {
+                owner.declare("a", cron("0 9 1 6 *", zone), Start::Now).await;
+            }
+            assert_eq!(owner.settle("a").await, due_ms, "{zone}");
+            owner = owner.restart_at(&mut rig, due_ms + 1).await;
+            for _ in 0..3 {
+                assert!(owner.settle("a").await >= due_ms + 365 * DAY_MS);
+                rig.clock.advance(HOUR_MS);
+            }
+            assert_eq!(owner.occurrences("a").await, [due_ms]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_occurrence_runs_at_its_former_time_after_a_start() {
+    let mut rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let puts = (0..600).map(|key| owner.recurring(&key.to_string(), cron("@daily", "Etc/GMT-2"), Start::Now, &["v"])).collect();
+    let former_ms = owner.put_all(puts).await.unwrap()[0].unwrap().handle.due_ms();
+    owner.edit_rules(b"GMT-2", b"GMT-1").await;
+    owner = owner.restart_at(&mut rig, former_ms + 1).await;
+    assert_eq!(owner.settle("599").await, former_ms + HOUR_MS);
+    assert!(owner.texts().await.is_empty());
+}
+
+#[tokio::test]
+async fn new_rules_do_not_bring_back_the_occurrence_that_has_just_run() {
+    let mut rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let first = owner.declare("a", cron("0 9,11 1 6 *", "Etc/GMT-2"), Start::Now).await;
+    owner = owner.restart_at(&mut rig, first + 1).await;
+    assert_eq!(owner.settle("a").await, first + 2 * HOUR_MS);
+    owner.edit_rules(b"GMT-2", b"GMT-1").await;
+    owner = owner.restart_at(&mut rig, first + 2).await;
+    assert_eq!(owner.settle("a").await, first + 3 * HOUR_MS);
 }
