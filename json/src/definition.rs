@@ -150,9 +150,10 @@ pub const fn is_schedule(put: &TDelayedPut) -> bool {
     put.cron.is_some() || put.every_ms.is_some()
 }
 
-/// A schedule as a definition has it. Returns `None` if the put comes without its message.
+/// A schedule as a definition has it. Returns `None` if the put comes without its message, or if it is suspended, since
+/// applying it would make it run again.
 pub fn schedule_settings(put: &TDelayedPut) -> Option<Settings> {
-    let message = put.message.as_ref()?;
+    let message = put.message.as_ref().filter(|_| put.suspended_at_ms.is_none())?;
     let own = message.headers.iter().flatten().filter(|(name, _)| !BROKER_HEADERS.contains(&name.as_str()));
     let headers: serde_json::Map<_, _> = own.map(|(name, value)| (name.clone(), bytes_value(value))).collect();
     let settings = [

@@ -157,6 +157,9 @@ pub struct DelayedPut {
     /// When that occurrence was released.
     #[serde(skip_serializing_if = "Option::is_none")]
     last_run_at: Option<String>,
+    /// Since when a schedule is suspended, because the workers' code no longer declares it. It keeps its `deliver_at`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suspended_at: Option<String>,
     /// The job id of the first message, which is the handle. Its message N has `HANDLE.N`.
     job_id: String,
 }
@@ -173,6 +176,7 @@ impl From<TDelayedPut> for DelayedPut {
             every: put.every_ms.map(|ms| duration::format(Duration::from_millis(ms.unsigned_abs()))),
             last_job_id: put.last_job_i_d,
             last_run_at: put.last_run_at_ms.map(rfc3339),
+            suspended_at: put.suspended_at_ms.map(rfc3339),
             job_id: put.handle.clone().unwrap_or_default(),
             handle: put.handle.unwrap_or_default(),
             partition: put.partition_i_d.unwrap_or_default(),

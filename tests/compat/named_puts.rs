@@ -1,7 +1,8 @@
-//! Data directories in the formats 5 to 8 keep their names and schedules.
+//! Data directories in the formats 5 to 9 keep their names and schedules.
 
 use std::fs;
 
+use hqueue_tests::schedules::{attach_worker, pending, wait_until_suspended};
 use hqueue_tests::{PATIENCE, Setup, wait};
 use serde_json::json;
 
@@ -28,4 +29,13 @@ fn names_and_schedules_of_each_format_are_found_and_released() {
         assert_eq!(json!(values), expected["values"], "version {version}");
         assert_eq!(due.admin(&["delayed", "list", "orders", "--schedules"]).len(), 2);
     }
+}
+
+#[test]
+fn schedules_keep_their_marks_and_suspensions() {
+    let (dir, expected, offset) = unpack_timed("v9/schedules.tar.gz");
+    let opened = Opened::start(dir.path(), offset, Setup::default(), &[]);
+    assert_contains(&pending(&opened.broker, &[]).into(), &expected["pending"], "pending");
+    let _worker = attach_worker(&opened.broker, "w", Some(&["suspended"]));
+    wait_until_suspended(&opened.broker, &["marked"]);
 }

@@ -90,6 +90,7 @@ mod redrive;
 mod redrive_pacing;
 mod registered;
 mod reload;
+mod removed_schedules;
 mod repair;
 mod results_of_consume;
 mod retention;

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use hqueue_protocol::generated::{TDeclaredSchedule, TRegistration, TTask};
 use serde_json::Value;
 
 use crate::delayed::now_ms;
+use crate::gateway::registration;
+use crate::stream::Stream;
 use crate::{Broker, PATIENCE, wait};
 
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
@@ -19,6 +22,29 @@ pub fn put_named(broker: &Broker, key: &str, flags: &[&str]) -> Value {
 #[must_use]
 pub fn pending(broker: &Broker, flags: &[&str]) -> Vec<Value> {
     broker.run(&[&["delayed", "list", "q", "--format=json"], flags].concat()).json_lines()
+}
+
+/// Attaches a worker of the task `t`, whose code has the schedules that [`put_named`] stores for these keys.
+#[must_use]
+pub fn attach_worker(broker: &Broker, id: &str, keys: Option<&[&str]>) -> Stream {
+    let declared = |key: &&str| TDeclaredSchedule::new(b"t".to_vec(), "n".to_owned(), Vec::from(*key));
+    let request = TRegistration {
+        worker_i_d: Some(id.to_owned()),
+        tasks: Some(vec![TTask::new(b"t".to_vec(), None, None, None, None, None, None)]),
+        schedules: keys.map(|keys| keys.iter().map(declared).collect()),
+        ..registration("tasks", "")
+    };
+    Stream::try_attach(broker, id, request).unwrap().0
+}
+
+/// Waits until exactly the schedules of these keys are suspended.
+#[track_caller]
+pub fn wait_until_suspended(broker: &Broker, keys: &[&str]) {
+    wait(&format!("{keys:?} are suspended"), PATIENCE, || {
+        let schedules = pending(broker, &["--schedules"]);
+        let suspended = schedules.iter().filter(|put| put["suspended_at"].is_string());
+        suspended.map(|put| put["key"].as_str().unwrap()).collect::<BTreeSet<_>>() == keys.iter().copied().collect()
+    });
 }
 
 /// Declares schedules in a queue of two partitions, adds partitions, and declares them again through the other broker.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use hqueue_protocol::names::QueueName;
+use hqueue_storage::delayed::Declarations;
 use hqueue_storage::store::QueueStore;
 use tokio::sync::{RwLock, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -17,6 +18,7 @@ pub(super) struct Context {
     pub(super) queue: QueueName,
     pub(super) store: Arc<dyn QueueStore>,
     pub(super) history: Arc<PutHistory>,
+    pub(super) declarations: Arc<Declarations>,
     pub(super) ownership: Arc<Ownership>,
     pub(super) disabled: Arc<AtomicBool>,
     /// Cancelled when the queue closes or the broker stops.

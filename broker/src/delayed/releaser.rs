@@ -10,7 +10,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::QueueName;
 use hqueue_storage::delayed::GROUP_BYTES;
 use hqueue_storage::delayed::{
-    Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Rejection, Schedule, Scheduled,
+    Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Rejection, Schedule, Scheduled, SuspensionEvent,
 };
 use hqueue_storage::store::StoreError;
 use tokio::time::{Instant, sleep};
@@ -47,7 +47,7 @@ struct Failure {
 
 impl Releaser {
     pub(super) fn new(context: Arc<Context>, mailbox: Arc<Mailbox>, partition: i16, table: Arc<dyn DelayTable>) -> Self {
-        let schedule = Schedule::new(table, Arc::clone(&context.store), partition);
+        let schedule = Schedule::new(table, Arc::clone(&context.store), partition).following(Arc::clone(&context.declarations));
         Self { context, mailbox, partition, schedule, counted_bytes: 0, failure: None }
     }
 
@@ -363,7 +363,20 @@ impl Releaser {
             context.released.fetch_add(messages as u64, Relaxed);
             context.history.note_release(&self.schedule.take_removed(), start..self.end_of_partition()?);
         }
+        self.log_suspensions();
         Ok(())
+    }
+
+    fn log_suspensions(&mut self) {
+        let queue = self.context.queue.as_str();
+        for (name, event) in self.schedule.take_suspension_events() {
+            let what = match event {
+                SuspensionEvent::Suspended => "suspended, because the workers of its task run without it",
+                SuspensionEvent::Resumed => "no longer suspended",
+                SuspensionEvent::Deleted => "deleted, because it has been suspended for seven days",
+            };
+            tracing::info!(queue, schedule = ?name.name(), "a schedule is {what}");
+        }
     }
 
     fn record(&mut self, result: Result<(), Refusal>) {

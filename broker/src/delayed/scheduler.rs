@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use hqueue_json::JobSelector;
 use hqueue_protocol::names::QueueName;
 use hqueue_storage::HistoryTable;
-use hqueue_storage::delayed::{Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Scheduled};
+use hqueue_storage::delayed::{Cancellation, Declarations, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Scheduled};
 use hqueue_storage::store::{QueueSpec, QueueStore};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -82,6 +82,7 @@ impl Scheduler {
             queue,
             store,
             history: Arc::new(PutHistory::new(history, scope.clone())),
+            declarations: Arc::default(),
             ownership,
             disabled,
             stop: scope.stop.child_token(),
@@ -244,6 +245,13 @@ impl Scheduler {
         self.context.ttl_ms.store(spec.ttl_ms, Relaxed);
         self.context.max_bytes.store(spec.limit.map_or(u64::MAX, |limit| limit.share(served, spec.partitions)), Relaxed);
         self.wake_all();
+    }
+
+    /// Changes what the attached workers say about the schedules. `change` returns whether that may matter.
+    pub fn update_declarations(&self, change: impl FnOnce(&Declarations) -> bool) {
+        if change(&self.context.declarations) {
+            self.wake_all();
+        }
     }
 
     /// Forgets what is known of a partition that another broker may have changed.

@@ -152,11 +152,16 @@ impl Delayed {
                 writeln!(out, "{}", serde_json::to_string(&hqueue_json::DelayedPut::from(put))?)?;
             } else {
                 let last_run = if self.last_run && is_schedule(&put) { last_run_columns(&put) } else { String::new() };
+                let suspension = put.suspended_at_ms.map(|ms| format!(", suspended since {}", rfc3339(ms))).unwrap_or_default();
                 let put = DelayedPut::from(put);
                 let DelayedPut { handle, deliver_at_ms, partition, messages, bytes, topic, .. } = &put;
                 let due = rfc3339(*deliver_at_ms);
                 let named = named_columns(&put);
-                writeln!(out, "{handle}\t{due}\t{partition}\t{messages}\t{bytes}\t{}{named}{last_run}", escaped(topic))?;
+                writeln!(
+                    out,
+                    "{handle}\t{due}\t{partition}\t{messages}\t{bytes}\t{}{named}{suspension}{last_run}",
+                    escaped(topic)
+                )?;
             }
         }
         Ok(out.flush()?)

@@ -1416,6 +1416,8 @@ export interface components {
             name?: string | null;
             /** Format: int32 */
             partition: number;
+            /** @description Since when a schedule is suspended, because the workers' code no longer declares it. It keeps its `deliver_at`. */
+            suspended_at?: string | null;
             time_zone?: string | null;
             /** @description The topic of the first message. */
             topic?: string | null;

@@ -1,7 +1,9 @@
 //! What is stored about a pending put apart from its messages. Numbers are big-endian.
 //!
 //! ```text
-//! entry    messages (4), bytes (4), kind (1), for kind 3 a time (8), a label if the kind has the bit 0x80, topic of the first message
+//! entry    messages (4), bytes (4), kind (1), for kind 3 a time (8),
+//!          if the kind has the bit 0x40: the due time that a suspended schedule keeps (8) and the time of its suspension (8),
+//!          a label if the kind has the bit 0x80, topic of the first message
 //! label    length (2) and name, length (2) and key, rule (1), and for rules 1 and 2: start (1) and its number (8)
 //! rule     0: none    1: interval (8)    2: length (2) and expression, length (2) and zone
 //! start    0: now    1: after a delay    2: at a time
@@ -15,6 +17,7 @@ use super::name::PutName;
 use super::recurrence::{Recurrence, Start};
 
 const HAS_LABEL: u8 = 0x80;
+const IS_SUSPENDED: u8 = 0x40;
 
 /// A pending put, without its messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +31,15 @@ pub struct DelayedPut {
     pub(super) label: Option<Box<Label>>,
     /// It has a row of its own, which a release does not read.
     pub(super) last_run: Option<LastRun>,
+    pub(super) suspension: Option<Suspension>,
+}
+
+/// A suspended schedule has a position that never comes due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Suspension {
+    /// The due time of its former position.
+    pub(super) due_ms: i64,
+    pub(super) since_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +86,18 @@ impl DelayedPut {
         self.last_run
     }
 
+    /// That of its handle, unless it is suspended.
+    #[must_use]
+    pub fn due_ms(&self) -> i64 {
+        self.suspension.map_or(self.handle.due_ms, |suspension| suspension.due_ms)
+    }
+
+    /// `None` unless the put is a schedule that the workers' code no longer declares.
+    #[must_use]
+    pub fn suspended_at_ms(&self) -> Option<i64> {
+        self.suspension.map(|suspension| suspension.since_ms)
+    }
+
     pub(super) fn timing(&self) -> Option<&Timing> {
         self.label.as_ref()?.timing.as_ref()
     }
@@ -82,23 +106,27 @@ impl DelayedPut {
         matches!(self.kind, Kind::Unplanned(_))
     }
 
-    pub(super) const fn is_tentative(&self) -> bool {
-        matches!(self.kind, Kind::Unplanned(after_ms) if self.handle.due_ms <= after_ms)
+    pub(super) fn is_tentative(&self) -> bool {
+        matches!(self.kind, Kind::Unplanned(after_ms) if self.due_ms() <= after_ms)
     }
 
     pub(super) fn decode(handle: Handle, mut entry: &[u8]) -> Option<Self> {
         let messages = entry.try_get_u32().ok()?;
         let bytes = entry.try_get_u32().ok()?;
         let flags = entry.try_get_u8().ok()?;
-        let kind = match flags & !HAS_LABEL {
+        let kind = match flags & !(HAS_LABEL | IS_SUSPENDED) {
             0 => Kind::Absolute,
             1 => Kind::Partial,
             2 => Kind::Relative,
             3 => Kind::Unplanned(entry.try_get_i64().ok()?),
             _ => return None,
         };
+        let suspension = match flags & IS_SUSPENDED {
+            0 => None,
+            _ => Some(Suspension { due_ms: entry.try_get_i64().ok()?, since_ms: entry.try_get_i64().ok()? }),
+        };
         let label = if flags & HAS_LABEL == 0 { None } else { Some(Box::new(Label::decode(&mut entry)?)) };
-        Some(Self { handle, messages, bytes, topic: entry.to_vec(), kind, label, last_run: None })
+        Some(Self { handle, messages, bytes, topic: entry.to_vec(), kind, label, last_run: None, suspension })
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -111,9 +139,15 @@ impl DelayedPut {
             Kind::Relative => 2,
             Kind::Unplanned(_) => 3,
         };
-        out.put_u8(if self.label.is_some() { kind | HAS_LABEL } else { kind });
+        let has_label = if self.label.is_some() { HAS_LABEL } else { 0 };
+        let is_suspended = if self.suspension.is_some() { IS_SUSPENDED } else { 0 };
+        out.put_u8(kind | has_label | is_suspended);
         if let Kind::Unplanned(after_ms) = self.kind {
             out.put_i64(after_ms);
+        }
+        if let Some(Suspension { due_ms, since_ms }) = self.suspension {
+            out.put_i64(due_ms);
+            out.put_i64(since_ms);
         }
         if let Some(label) = &self.label {
             label.encode(&mut out);
@@ -210,10 +244,14 @@ mod tests {
             (Kind::Unplanned(9), Some(Timing { recurrence: cron, start: Start::At(8) })),
         ] {
             let label = Some(Box::new(Label { name: name.clone(), timing }));
-            let put = DelayedPut { handle, messages: 1, bytes: 90, topic: b"t".to_vec(), kind, label, last_run: None };
-            let entry = put.encode();
-            assert_eq!(DelayedPut::decode(handle, &entry), Some(put));
-            assert!((0..entry.len() - 1).all(|len| DelayedPut::decode(handle, &entry[..len]).is_none()));
+            for suspension in [None, Some(Suspension { due_ms: 3, since_ms: 2 })] {
+                let label = label.clone();
+                let put =
+                    DelayedPut { handle, messages: 1, bytes: 90, topic: b"t".to_vec(), kind, label, last_run: None, suspension };
+                let entry = put.encode();
+                assert_eq!(DelayedPut::decode(handle, &entry), Some(put));
+                assert!((0..entry.len() - 1).all(|len| DelayedPut::decode(handle, &entry[..len]).is_none()));
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::declarations::{Declarations, Verdict};
 use super::entry::{DelayedPut, Kind, Label, to_u32};
 use super::handle::Handle;
 use super::idempotency::KnownKeys;
@@ -19,8 +20,9 @@ use crate::store::StoreError;
 const ROWS_PER_PUT: usize = 4;
 
 #[derive(Debug)]
-pub(super) struct Intake {
+pub(super) struct Intake<'a> {
     pub(super) update: Update,
+    declarations: &'a Declarations,
     keys: KnownKeys,
     /// The pending puts that the group's names refer to, including those of the group itself.
     names: HashMap<PutName, DelayedPut>,
@@ -29,10 +31,11 @@ pub(super) struct Intake {
     key_time_ms: i64,
 }
 
-impl Intake {
+impl<'a> Intake<'a> {
     /// Looks up the idempotency keys and the names of `puts`.
     pub(super) async fn read(
         rows: &Rows,
+        declarations: &'a Declarations,
         state: State,
         puts: &[NewPut],
         now_ms: i64,
@@ -48,7 +51,7 @@ impl Intake {
         let names = found.into_iter().flatten().filter_map(|put| Some((put.name()?.clone(), put))).collect();
         let mut update = Update::of(state);
         update.changes.reserve(puts.len() * ROWS_PER_PUT + 1);
-        Ok(Self { update, keys, names, now_ms, key_time_ms })
+        Ok(Self { update, declarations, keys, names, now_ms, key_time_ms })
     }
 
     /// A put that is rejected or a duplicate removes nothing. `admit` is asked for the bytes by which the pending ones grow.
@@ -75,6 +78,8 @@ impl Intake {
         let mut pending = None;
         let mut unnamed = None;
         if let Some((name, holder)) = label.as_ref().and_then(|label| self.names.get_key_value(&label.name)) {
+            // A put must not be dropped for a schedule that does not run.
+            let keeps_pending = keeps_pending && holder.suspension.is_none();
             let request = NameRequest { name, usage: NameUse { topic: &topic, is_schedule }, keeps_pending, is_in_job_queue };
             match request.against(NameUse { topic: &holder.topic, is_schedule: holder.recurrence().is_some() })? {
                 NameOutcome::Keep => return Ok(Scheduled { handle: holder.handle, duplicate: true, replaced: 0 }),
@@ -108,15 +113,27 @@ impl Intake {
         let replaced = pending.map_or(0, |pending| pending.messages);
         let last_run = pending.and_then(DelayedPut::last_run).filter(|_| is_schedule);
         if let Some(pending) = pending {
-            self.update.remove(pending);
+            self.update.discard(pending);
         }
         self.unname(unnamed);
-        let put = DelayedPut { handle, messages: to_u32(batch.count()), bytes: to_u32(body.len()), topic, kind, label, last_run };
+        let put = DelayedPut {
+            handle,
+            messages: to_u32(batch.count()),
+            bytes: to_u32(body.len()),
+            topic,
+            kind,
+            label,
+            last_run,
+            suspension: None,
+        };
         self.update.insert_new(&put, body);
         if let Some(key) = key {
             self.keys.insert(key, handle, self.now_ms, &mut self.update);
         }
         if let Some(name) = put.name().cloned() {
+            if is_schedule && self.declarations.verdict(name.digest(), &put.topic) == Verdict::Marked {
+                self.update.set_mark(name.digest(), true);
+            }
             self.names.insert(name, put);
         }
         Ok(Scheduled { handle, duplicate: false, replaced })
@@ -137,7 +154,7 @@ fn inherit_timing(label: &mut Label, pending: &DelayedPut, now_ms: i64) -> Optio
         return None;
     }
     new.start = old.start;
-    Some(corrected_time(pending, Some(now_ms)).unwrap_or((pending.handle.due_ms, pending.kind)))
+    Some(corrected_time(pending, Some(now_ms)).unwrap_or_else(|| (pending.due_ms(), pending.kind)))
 }
 
 pub(super) const fn repeat_of((handle, has_same_content): (Handle, bool)) -> Result<Scheduled, Rejection> {

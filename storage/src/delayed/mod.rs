@@ -5,6 +5,7 @@
 //!
 //! A put can have a [`PutName`], which at most one pending put has. With a [`Recurrence`] it is what users call a schedule.
 
+mod declarations;
 mod entry;
 mod expression;
 mod fronts;
@@ -25,11 +26,13 @@ mod review;
 mod rows;
 mod schedule;
 mod stamp;
+mod suspension;
 mod table;
 mod upcoming;
 mod waiting;
 mod zones;
 
+pub use declarations::{Declarations, DeclaredSchedule, WorkerCode};
 pub use entry::DelayedPut;
 pub use expression::LongStep;
 pub use handle::{Handle, InvalidHandle};
@@ -44,5 +47,6 @@ pub use rows::Totals;
 pub(crate) use rows::{BODY, DUE, HASHED_ROWS, KEY_ROWS, REBUILD_KEY, STATE_KEY, State};
 pub use schedule::{GROUP_BYTES, GROUP_PUTS, Schedule};
 pub use stamp::HEADER;
+pub use suspension::SuspensionEvent;
 pub use table::{Change, DelayTable, Row, Value};
 pub(crate) use waiting::WaitingTable;

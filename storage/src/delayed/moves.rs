@@ -1,13 +1,16 @@
 //! Gives pending schedules other positions without releasing them.
 
-use super::entry::{DelayedPut, Kind};
+use super::entry::{DelayedPut, Kind, Suspension};
 use super::handle::Handle;
 use super::renewal::insert_moved;
 use super::rows::{Rows, Update};
 use super::schedule::GROUP_BYTES;
 use crate::store::StoreError;
 
-/// The moves of one write.
+/// The position of suspended schedules, in the year 6429. It is after every time that a rule can match.
+const SUSPENDED_MS: i64 = (1 << 47) - 1;
+
+/// The moves of one write. A schedule that is added must have its last run, or that is lost.
 #[derive(Debug, Default)]
 pub(super) struct Moves {
     /// Each schedule as it is stored, and as it will be apart from its sequence number.
@@ -20,9 +23,19 @@ impl Moves {
         self.bytes == 0 || self.bytes + put.bytes as usize <= GROUP_BYTES
     }
 
-    /// `put` must have its last run, or that is lost.
+    /// This also ends a suspension.
     pub(super) fn reschedule(&mut self, put: DelayedPut, due_ms: i64, kind: Kind) {
-        let moved = DelayedPut { handle: Handle { due_ms, ..put.handle }, kind, ..put.clone() };
+        let moved = DelayedPut { handle: Handle { due_ms, ..put.handle }, kind, suspension: None, ..put.clone() };
+        self.add(put, moved);
+    }
+
+    pub(super) fn suspend(&mut self, put: DelayedPut, now_ms: i64) {
+        let suspension = Some(Suspension { due_ms: put.handle.due_ms, since_ms: now_ms });
+        let moved = DelayedPut { handle: Handle { due_ms: SUSPENDED_MS, ..put.handle }, suspension, ..put.clone() };
+        self.add(put, moved);
+    }
+
+    fn add(&mut self, put: DelayedPut, moved: DelayedPut) {
         self.bytes += put.bytes as usize;
         self.moves.push((put, moved));
     }

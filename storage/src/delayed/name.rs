@@ -31,12 +31,30 @@ impl PutName {
         &self.key
     }
 
-    /// The hash is cryptographic, because one customer must not be able to choose a key that replaces the put of another.
     pub(super) fn row_key(&self) -> Bytes {
+        self.digest().row_key(NAME_ROW)
+    }
+
+    /// The hash is cryptographic, because one customer must not be able to choose a key that replaces the put of another.
+    pub(super) fn digest(&self) -> NameDigest {
         let mut hash = Context::new(&SHA256);
         hash.update(&(self.key.len() as u64).to_be_bytes());
         hash.update(&self.key);
         hash.update(self.name.as_bytes());
-        std::iter::once(NAME_ROW).chain(hash.finish().as_ref().iter().copied().take(HASH_BYTES)).collect()
+        NameDigest(hash.finish().as_ref().first_chunk().copied().unwrap_or_default())
+    }
+}
+
+/// Stands for a [`PutName`] in the keys of rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct NameDigest([u8; HASH_BYTES]);
+
+impl NameDigest {
+    pub(super) fn row_key(self, kind: u8) -> Bytes {
+        std::iter::once(kind).chain(self.0).collect()
+    }
+
+    pub(super) fn of_row_key(key: &[u8]) -> Option<Self> {
+        key.get(1..)?.try_into().ok().map(Self)
     }
 }

@@ -16,7 +16,7 @@ use super::handle::Handle;
 use super::idempotency::{self, EXPIRY_ROW, KEY_ROW};
 use super::last_run::LAST_RUN_ROW;
 use super::name::NAME_ROW;
-use super::rows::{DUE, NEVER, REBUILD_KEY, Rows, SCHEDULE, State, Update};
+use super::rows::{DUE, MARK, NEVER, REBUILD_KEY, Rows, SCHEDULE, State, Update};
 use super::stamp::{HEADER, READ_BYTES, handle_of};
 use super::table::{Change, Row};
 use crate::store::{Cursor, QueueStore, StoreError};
@@ -36,7 +36,16 @@ pub(crate) fn entry_of_body(body: Bytes, stored: Option<Bytes>) -> Option<Bytes>
     }
     let slice = StoredSlice::from_stored(body).ok()??;
     let topic = slice.messages().next()?.ok()?.topic.to_vec();
-    let put = DelayedPut { handle, messages: slice.count, bytes, topic, kind: Kind::Absolute, label: None, last_run: None };
+    let put = DelayedPut {
+        handle,
+        messages: slice.count,
+        bytes,
+        topic,
+        kind: Kind::Absolute,
+        label: None,
+        last_run: None,
+        suspension: None,
+    };
     Some(put.encode().into())
 }
 
@@ -49,6 +58,8 @@ pub(super) async fn load(rows: &mut Rows, store: &dyn QueueStore) -> Result<Stat
     rebuild.delete_all(SCHEDULE).await?;
     // The write of a later run may be among the missing ones.
     rebuild.delete_all(LAST_RUN_ROW).await?;
+    // So may the deletion of a mark. The workers mark their schedules again, and a suspended one gets its mark from its entry.
+    rebuild.delete_all(MARK).await?;
     rebuild.index_puts().await?;
     rebuild.remove_released().await?;
     let mut update = Update::of(rebuild.count().await?);

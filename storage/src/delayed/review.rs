@@ -72,7 +72,8 @@ impl Review {
         let mut page = rows.schedules(from, PAGE).await?;
         let mut rest = page.get(PAGE - 1).map(|last| last.handle.next_in(from.partition));
         let clock_ms = self.has_gone_back.then_some(now_ms);
-        page.retain(|put| corrected_time(put, clock_ms).is_some());
+        // A suspended schedule is corrected when it resumes.
+        page.retain(|put| put.suspension.is_none() && corrected_time(put, clock_ms).is_some());
         last_run::look_up(rows, page.iter_mut()).await?;
         for put in page {
             if !moves.has_room_for(&put) {
@@ -97,7 +98,7 @@ pub(super) fn corrected_time(put: &DelayedPut, now_ms: Option<i64>) -> Option<(i
 /// The due time by the present rules of the schedule's zone, if it was computed by others.
 fn time_in_zone(put: &DelayedPut) -> Option<i64> {
     let recurrence = put.recurrence().filter(|_| !put.is_unplanned())?;
-    let nearest_ms = recurrence.corrected(put.handle.due_ms)?;
+    let nearest_ms = recurrence.corrected(put.due_ms())?;
     // If the rule matches every few hours, the nearest match may be the occurrence that has just run.
     let after_last_run = put.last_run.and_then(|run| recurrence.successor(run.handle.due_ms, 0).ok());
     Some(nearest_ms.max(after_last_run.unwrap_or(nearest_ms)))
@@ -106,7 +107,7 @@ fn time_in_zone(put: &DelayedPut) -> Option<i64> {
 /// The time by the present clock, if the schedule has been put off.
 fn tentative_time(put: &DelayedPut, now_ms: i64) -> Option<(i64, Kind)> {
     let Timing { recurrence, start } = put.timing()?;
-    let former_ms = put.handle.due_ms;
+    let former_ms = put.due_ms();
     let after_ms = start.passed_by(now_ms);
     // The schedule must still count as put off at its tentative time, or that time would not be confirmed.
     let tolerated_ms = start.passed_by(after_ms).saturating_add(TOLERANCE_MS);

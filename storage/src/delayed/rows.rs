@@ -12,6 +12,7 @@
 //! d position            the put's entry, which the `entry` module describes
 //! e position            the same, for schedules only
 //! f position            for a schedule that has run: the position of its last occurrence (16), the time of that release (8)
+//! g name hash (16)      empty: marks a schedule as declared in the code of workers
 //! h name hash (16)      position, entry
 //! k key hash (16)       content hash (8), expiry (8), position
 //! x expiry, key hash    empty
@@ -28,7 +29,7 @@ use hqueue_protocol::id::MessageId;
 use super::entry::DelayedPut;
 use super::handle::Handle;
 use super::last_run::LastRun;
-use super::name::{NAME_ROW, PutName};
+use super::name::{NAME_ROW, NameDigest, PutName};
 use super::table::{Change, DelayTable, Row, Value};
 use crate::store::StoreError;
 
@@ -41,6 +42,7 @@ pub(crate) const HASHED_ROWS: [u8; 2] = [NAME_ROW, b'k'];
 pub(crate) const BODY: u8 = b'b';
 pub(crate) const DUE: u8 = b'd';
 pub(super) const SCHEDULE: u8 = b'e';
+pub(super) const MARK: u8 = b'g';
 const WITHOUT_NAMES: u8 = 1;
 const WITH_NAMES: u8 = 2;
 const POSITION_BYTES: usize = 16;
@@ -169,7 +171,7 @@ impl Update {
         let first = self.changes.len();
         self.insert(put, body);
         for change in self.changes.iter_mut().skip(first) {
-            // The keys of all other rows contain the handle.
+            // The keys of all other rows of a put that is not suspended contain the handle.
             change.is_new = change.key.first() != Some(&NAME_ROW);
         }
     }
@@ -194,6 +196,9 @@ impl Update {
             self.changes.push(Change::put(key(SCHEDULE, put.handle), entry.clone()));
             self.changes.extend(put.last_run.map(|run| run.row(put.handle)));
         }
+        if let Some(name) = put.name().filter(|_| put.suspension.is_some()) {
+            self.set_mark(name.digest(), true);
+        }
         self.changes.push(Change::put(key(DUE, put.handle), entry));
     }
 
@@ -215,6 +220,20 @@ impl Update {
         self.changes.push(Change::delete(key(BODY, put.handle), put.bytes as usize));
         if totals.messages == 0 {
             self.state.head.due_ms = NEVER;
+        }
+    }
+
+    /// A mark belongs to the name, so it stays while its schedule is renewed or moved.
+    pub(super) fn set_mark(&mut self, name: NameDigest, is_marked: bool) {
+        let key = name.row_key(MARK);
+        self.changes.push(if is_marked { Change::put(key, Bytes::new()) } else { Change::delete(key, 0) });
+    }
+
+    /// Removes a put that has no successor.
+    pub(super) fn discard(&mut self, put: &DelayedPut) {
+        self.remove(put);
+        if let Some(name) = put.name().filter(|_| put.recurrence().is_some()) {
+            self.set_mark(name.digest(), false);
         }
     }
 
@@ -350,7 +369,11 @@ impl Rows {
 
     /// The pending put of each name.
     pub(super) async fn named(&self, names: &[&PutName]) -> Result<Vec<Option<DelayedPut>>, StoreError> {
-        let values = self.get_many(names.iter().map(|name| name.row_key()).collect()).await?;
+        self.with_digests(&names.iter().map(|name| name.digest()).collect::<Vec<_>>()).await
+    }
+
+    pub(super) async fn with_digests(&self, names: &[NameDigest]) -> Result<Vec<Option<DelayedPut>>, StoreError> {
+        let values = self.get_many(names.iter().map(|name| name.row_key(NAME_ROW)).collect()).await?;
         values.into_iter().map(|value| value.map(|value| self.decode_named(&value)).transpose()).collect()
     }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PREFIX_LEN, PutBatch, StoredMessage, StoredSlice};
 
+use super::declarations::Declarations;
 use super::entry::{DelayedPut, Kind, to_u32};
 use super::handle::Handle;
 use super::idempotency::{self, KnownKeys, PutKey};
@@ -26,6 +27,7 @@ use super::renewal::Renewals;
 use super::review::Review;
 use super::rows::{Intent, NEVER, Rows, State, Totals, Update};
 use super::stamp::{Appended, HEADER};
+use super::suspension::{SuspensionEvent, Suspensions};
 use super::table::DelayTable;
 use super::upcoming::Upcoming;
 use crate::store::{IdRuns, QueueStore, StoreError};
@@ -56,6 +58,8 @@ pub struct Schedule {
     order: ReleaseOrder,
     renewals: Renewals,
     review: Review,
+    declarations: Arc<Declarations>,
+    suspensions: Suspensions,
     upcoming: Upcoming,
 }
 
@@ -75,8 +79,16 @@ impl Schedule {
             order: ReleaseOrder::default(),
             renewals: Renewals::default(),
             review: Review::default(),
+            declarations: Arc::default(),
+            suspensions: Suspensions::new(),
             upcoming: Upcoming::default(),
         }
+    }
+
+    /// Makes its recurring puts follow the code of these workers.
+    #[must_use]
+    pub fn following(self, declarations: Arc<Declarations>) -> Self {
+        Self { declarations, ..self }
     }
 
     /// Sets the queue's deduplication window, which keys keep if the clock turns out to have been behind.
@@ -92,6 +104,11 @@ impl Schedule {
     /// The puts that the latest operation has released, cancelled or replaced, if it has succeeded and reported any.
     pub fn take_removed(&self) -> Vec<Handle> {
         self.rows.take_removed()
+    }
+
+    /// What the latest release has done to follow the workers' code, if it has succeeded.
+    pub fn take_suspension_events(&mut self) -> Vec<(PutName, SuspensionEvent)> {
+        self.suspensions.take_events()
     }
 
     #[must_use]
@@ -122,8 +139,10 @@ impl Schedule {
         if self.is_loaded && self.review.is_running() {
             return Some(0);
         }
+        let suspensions_ms =
+            if self.state.totals.schedules > 0 { self.suspensions.next_step_ms(&self.declarations) } else { NEVER };
         // Clocks are rounded down, so a put is only certain to be due once its millisecond has passed.
-        self.order.next_due_ms(self.state.head).min(self.next_key_sweep_ms()).checked_add(1)
+        self.order.next_due_ms(self.state.head).min(self.next_key_sweep_ms()).min(suspensions_ms).checked_add(1)
     }
 
     /// Reads the state unless it is known, and fences earlier owners. The caller then confirms that it still owns the partition.
@@ -134,6 +153,7 @@ impl Schedule {
             (self.origins, self.order) = (Origins::read(&self.rows).await?, ReleaseOrder::default());
             self.upcoming = Upcoming::default();
             self.review = Review::new(&self.state);
+            self.suspensions = Suspensions::new();
             self.is_loaded = true;
         }
         self.follow_clock();
@@ -198,7 +218,8 @@ impl Schedule {
         now_ms: i64,
         mut admit: impl FnMut(u64) -> bool + Send,
     ) -> Result<Vec<Result<Scheduled, Rejection>>, StoreError> {
-        let mut intake = Intake::read(&self.rows, self.state, &puts, now_ms, self.key_time_ms(now_ms)).await?;
+        let mut intake =
+            Intake::read(&self.rows, &self.declarations, self.state, &puts, now_ms, self.key_time_ms(now_ms)).await?;
         let now = self.store.now();
         let mut has_new_origin = false;
         let mut results = Vec::with_capacity(puts.len());
@@ -292,6 +313,11 @@ impl Schedule {
         // If the clock has stepped back since the caller read it, the shifts apply to the new time.
         let now_ms = if self.order.is_shifted() { now_ms.min(shifted_at_ms) } else { now_ms };
         let is_release_due = self.order.next_due_ms(self.state.head) < now_ms;
+        if self.state.totals.schedules > 0 && self.suspensions.take_turn(&self.declarations, is_release_due, now_ms) {
+            let mut update = Update::of(self.state);
+            let moves = self.suspensions.step(&self.rows, &self.declarations, &mut update, &self.store.now()).await?;
+            return self.write_moves(update, moves, reserve).await.map(|()| 0);
+        }
         if self.review.take_turn(is_release_due, now_ms) {
             let moves = self.review.step(&self.rows, self.store.now().latest_ms).await?;
             return self.write_moves(Update::of(self.state), moves, reserve).await.map(|()| 0);
@@ -380,7 +406,7 @@ impl Schedule {
         let mut seen = HashSet::new();
         for put in &mut puts {
             put.take_if(|put| put.kind == Kind::Partial || !seen.insert(put.handle));
-            put.iter().for_each(|put| update.remove(put));
+            put.iter().for_each(|put| update.discard(put));
         }
         if !update.changes.is_empty() {
             self.commit(update).await?;

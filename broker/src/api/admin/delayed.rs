@@ -163,7 +163,7 @@ pub(super) fn wire_put(put: DelayedPut) -> TDelayedPut {
     TDelayedPut {
         handle: Some(put.handle.to_string()),
         partition_i_d: Some(put.handle.partition()),
-        deliver_at_ms: Some(put.handle.due_ms()),
+        deliver_at_ms: Some(put.due_ms()),
         messages: put.messages.try_into().ok(),
         bytes: Some(put.bytes.into()),
         name: put.name().map(|name| name.name().to_owned()),
@@ -175,7 +175,7 @@ pub(super) fn wire_put(put: DelayedPut) -> TDelayedPut {
         matching: None,
         last_job_i_d: put.last_run().map(|run| run.handle.to_string()),
         last_run_at_ms: put.last_run().map(|run| run.released_ms),
-        suspended_at_ms: None,
+        suspended_at_ms: put.suspended_at_ms(),
         topic: Some(put.topic),
     }
 }

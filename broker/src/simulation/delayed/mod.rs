@@ -1,6 +1,7 @@
 //! Delayed puts, names and schedules under faults.
 
 mod clients;
+mod deployments;
 mod record;
 
 use std::cell::RefCell;

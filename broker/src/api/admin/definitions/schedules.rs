@@ -113,6 +113,7 @@ impl Declared {
             time_zone: naming.time_zone,
             every_ms: naming.every_ms,
             message: Some(TMessage::new(None, None, topic, value, headers)),
+            suspended_at_ms: None,
             ..TDelayedPut::default()
         };
         Ok(Self { name: ScheduleName::of(&listed), warning, long_step, listed, options, batch })

@@ -34,7 +34,7 @@ impl JobList {
             .delayed_jobs
             .list_until(page.context, page.queue, page.selector.clone(), after, page.limit, page.deadline)
             .await?;
-        let handles = found.puts.iter().flatten().filter_map(handle_of);
+        let handles = found.puts.iter().flatten().filter(|put| put.suspended_at_ms.is_none()).filter_map(handle_of);
         let handles: Vec<_> = handles.filter(|handle| partitions.contains(&handle.partition())).collect();
         for (index, handle) in handles.into_iter().enumerate() {
             if page.jobs.len() >= page.limit || (index > 0 && page.is_over()) {

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::schedule_list::{Announcement, ScheduleList};
 use super::share::Share;
 use super::{AttachContext, HEARTBEAT};
 use crate::catalog::{Change, Queue};
@@ -21,7 +22,7 @@ use crate::time::aligned;
 
 /// How often the grant and the assignment are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Deleted znodes are looked for at every Nth check.
+/// Deleted znodes and upgraded brokers are looked for at every Nth check.
 const REPAIR_EVERY: u32 = 6;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const REMOVAL_RETRY: Duration = Duration::from_secs(2);
@@ -39,6 +40,7 @@ pub(super) struct Attachment {
     /// The [`concurrency`] in the reply to `attach`.
     pub(super) connections: Option<i32>,
     pub(super) link: Arc<Link>,
+    pub(super) schedules: ScheduleList,
     pub(super) writer: RegistrationWriter,
     pub(super) authorize: Box<dyn Fn() -> Result<(), Refusal> + Send + Sync>,
     pub(super) lease: Lease,
@@ -66,11 +68,14 @@ impl Attachment {
         let _ = timeout(APPLY_TIMEOUT, self.adopt_jobs()).await;
         let (sender, stream) = oneshot::channel();
         let written = self.write(share.partitions()).await;
+        let announce = || self.schedules.announce(&self.link, &self.queue.delayed, &self.context.placement);
+        let announcement = written.is_ok().then(announce).flatten();
         // If the caller is gone, so is `sender`.
         drop(ready.send(written.map(|()| sender).map_err(Refusal::from)));
         if let Some(Ok(stream)) = scope.stop.run_until_cancelled(stream).await {
-            self.serve(stream, share, owners).await;
+            self.serve(stream, share, owners, announcement.as_ref()).await;
         }
+        drop(announcement);
         self.link.close(None);
         self.withdraw();
         scope.stop.run_until_cancelled(async { tokio::join!(self.keep_last_results(), self.remove_nodes()) }).await;
@@ -91,12 +96,12 @@ impl Attachment {
         consumers.forget_departed(self.id);
     }
 
-    async fn serve(&self, stream: FrameStream, share: Share, owners: Vec<String>) {
+    async fn serve(&self, stream: FrameStream, share: Share, owners: Vec<String>, announcement: Option<&Announcement<'_>>) {
         let (ConsumerName { queue, subscriber, consumer }, ended) = (&self.name, CancellationToken::new());
         tracing::info!(queue, subscriber, consumer, "consumer attached");
         let supervise = async {
             let error = tokio::select! {
-                refusal = self.follow(share, owners) => Some(refusal),
+                refusal = self.follow(share, owners, announcement) => Some(refusal),
                 () = self.lease.over() => Some(self.await_last_results().await),
                 () = self.lease.other_than(Some(self.metadata_session)) => Some(self.await_last_results().await),
                 () = self.stopped() => Some(Refusal::busy("the broker is stopping")),
@@ -116,7 +121,7 @@ impl Attachment {
     }
 
     /// Keeps the znodes and the consumer's list of owners up to date, until the consumer may no longer receive.
-    async fn follow(&self, mut share: Share, mut owners: Vec<String>) -> Refusal {
+    async fn follow(&self, mut share: Share, mut owners: Vec<String>, announcement: Option<&Announcement<'_>>) -> Refusal {
         let (mut is_stale, mut checks, mut connections) = (false, 0, self.connections);
         loop {
             sleep(aligned(CHECK_INTERVAL, STREAM_TIMER_STEP)).await;
@@ -140,6 +145,9 @@ impl Attachment {
                 }
             }
             checks = (checks + 1) % REPAIR_EVERY;
+            if let Some(announcement) = announcement.filter(|_| checks == 0) {
+                announcement.follow_upgrade();
+            }
             is_stale |= checks == 0 && !self.writer.missing().is_empty();
             if is_stale {
                 // An added partition has no checkpoint at first, so a failure is normal.

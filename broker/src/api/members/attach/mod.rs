@@ -1,6 +1,7 @@
 //! Consumers that connect to the broker. Each stream is a registration of its own, in the partitions that are assigned to this broker.
 
 mod attachment;
+mod schedule_list;
 mod share;
 mod slots;
 mod task_list;
@@ -17,6 +18,7 @@ use hqueue_protocol::server::{Hurry, Session};
 use tokio::sync::oneshot;
 
 use self::attachment::{Attachment, concurrency};
+use self::schedule_list::ScheduleList;
 use self::share::Share;
 use super::enrollment::{ATTEMPTS, Enrollment, Wanted, is_returning};
 use crate::api::access::{Caller, RequestContext};
@@ -100,8 +102,10 @@ impl Attachments {
         let grant = slots::grant(&mut args.registration, Worker::slots_within(&self.context.deliveries))?;
         let link = link_for(&mut args.registration, grant.slots, &args.consumer_id, session.peer().ip(), named_jobs)?;
         let is_worker = link.worker().map(|_| true);
-        let tasks = link.tasks().map(|tasks| tasks.len());
-        let name_bytes = link.task_names().iter().map(|topic| topic.name.len()).sum();
+        let may_put = || caller.authorize_put(&args.queue_name).is_ok();
+        let schedules = ScheduleList::parse(args.registration.schedules.take(), &link, may_put)?;
+        let tasks = link.tasks().map(|tasks| tasks.len() + schedules.count);
+        let name_bytes = link.task_names().iter().map(|topic| topic.name.len()).sum::<usize>() + schedules.name_bytes;
         let task_memory = tasks.map(|tasks| self.enrollment.retained.task_list(tenant, tasks, name_bytes)).transpose()?;
         let request = TRegistration {
             address: Some(session.peer().to_string()),
@@ -139,6 +143,7 @@ impl Attachments {
             context: Arc::clone(&self.context),
             writer: metadata.registration(&name.queue, &name.subscriber, &endpoint, &topics),
             link: Arc::new(link),
+            schedules,
             authorize: Box::new(move || caller.check(&args)),
             endpoint,
             connections,

@@ -10,7 +10,7 @@ use hqueue_protocol::text::escaped;
 use crate::refusal::Refusal;
 
 /// Far more than an application has, and few enough to compare all lists whenever a worker attaches.
-const MAX_TASKS: usize = 10_000;
+pub(super) const MAX_TASKS: usize = 10_000;
 /// A year, like the longest deferral.
 const MAX_MS: i64 = 365 * 86_400_000;
 

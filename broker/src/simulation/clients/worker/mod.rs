@@ -13,7 +13,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hqueue_protocol::client::FrameStream;
 use hqueue_protocol::dial::{DialOptions, Dialer};
-use hqueue_protocol::generated::{TBrokerFrame, TConsumerFrame, TPush, TPushFailure, TRegistration, TRunningJob, TTask};
+use hqueue_protocol::generated::{
+    TBrokerFrame, TConsumerFrame, TDeclaredSchedule, TPush, TPushFailure, TRegistration, TRunningJob, TTask,
+};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -92,6 +94,11 @@ impl Worker {
         self.state.lock().topics = Some(topics);
     }
 
+    /// Sets the schedules of its next registrations.
+    pub fn set_schedules(&self, schedules: Vec<TDeclaredSchedule>) {
+        self.state.lock().schedules = Some(schedules);
+    }
+
     /// Sets the subscriber of its next registrations.
     pub fn set_subscriber(&self, name: &'static str) {
         self.state.lock().subscriber = Some(name);
@@ -121,6 +128,7 @@ impl Worker {
             let running = self.state.lock().named();
             let finished = self.state.lock().ledger.unconfirmed();
             let subscriber = self.state.lock().subscriber.unwrap_or("s");
+            let schedules = self.state.lock().schedules.clone();
             let registration = TRegistration {
                 subscriber: Some(subscriber.into()),
                 worker_i_d: Some(id.to_owned()),
@@ -128,6 +136,7 @@ impl Worker {
                 finished: Some(finished.clone()),
                 topics: self.state.lock().topics.clone(),
                 tasks: self.tasks.clone(),
+                schedules,
                 runs_tasks: self.tasks.is_some().then_some(true),
                 ..registration(self.threads)
             };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hqueue_protocol::generated::{TConsumerFrame, TFinishedJobs, TPushFailure, TPushResult, TRunningJob};
+use hqueue_protocol::generated::{TConsumerFrame, TDeclaredSchedule, TFinishedJobs, TPushFailure, TPushResult, TRunningJob};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -58,6 +58,7 @@ pub(super) struct State {
     /// Replaces the subscriber `s`.
     pub(super) subscriber: Option<&'static str>,
     pub(super) topics: Option<Vec<Vec<u8>>>,
+    pub(super) schedules: Option<Vec<TDeclaredSchedule>>,
 }
 
 impl State {

@@ -9,6 +9,7 @@ mod names;
 mod recurring;
 mod review;
 mod scheduling;
+mod suspension;
 
 use std::sync::Arc;
 

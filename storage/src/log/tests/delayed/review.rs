@@ -137,10 +137,7 @@ async fn the_pending_occurrence_follows_new_rules_of_its_zone_and_runs_once() {
             }
             assert_eq!(owner.settle("a").await, due_ms, "{zone}");
             owner = owner.restart_at(&mut rig, due_ms + 1).await;
-            for _ in 0..3 {
-                assert!(owner.settle("a").await >= due_ms + 365 * DAY_MS);
-                rig.clock.advance(HOUR_MS);
-            }
+            assert_eq!(owner.settle("a").await, due_ms + 365 * DAY_MS);
             assert_eq!(owner.occurrences("a").await, [due_ms]);
         }
     }
