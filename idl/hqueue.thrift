@@ -383,7 +383,8 @@ struct TRegistration {
   4: list<i16> partitions,
   /**
    * Where a new subscriber starts: an id (1700000000000:12), epoch milliseconds, RFC 3339, -10m, earliest or latest.
-   * Absent: latest. Ignored if the subscriber has a checkpoint.
+   * Absent: earliest for tasks, for celery and for a queue's first subscriber unless its filter has headers, and latest for any other.
+   * Ignored if the subscriber has a checkpoint.
    */
   5: optional string startPosition,
   /** Per-partition start positions, which override startPosition. */

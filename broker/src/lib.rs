@@ -39,7 +39,7 @@ mod trace;
 mod webhook;
 mod wire;
 
-pub use api::DeletionPreview;
+pub use api::{DeletionPreview, default_options};
 pub use catalog::letter_format::is_set_aside;
 pub use hqueue_hbase::store::HBaseOptions;
 pub use hqueue_metadata::{OptionError, SubscriptionConfig};

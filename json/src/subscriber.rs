@@ -254,7 +254,8 @@ pub struct NewSubscriber {
     #[serde(rename = "match")]
     matches: Option<BTreeMap<String, String>>,
     partitions: Option<Vec<i16>>,
-    /// The start position. The default is `latest`.
+    /// The start position. The default is `earliest` for `tasks`, `celery` and a queue's first subscriber without a `match`, and
+    /// `latest` for any other.
     from: Option<String>,
     /// The flags of `hqueue add_subscriber` without the dashes, such as `"call-timeout": "5s"`.
     options: Option<BTreeMap<String, OptionValue>>,

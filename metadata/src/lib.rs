@@ -40,7 +40,7 @@ pub use assignment::Assignment;
 pub use checkpoint::Checkpoint;
 pub use cluster::{LoadRecord, MarkRecord, MemberRecord, OwnerRecord, StoreKind, is_balancer_on};
 pub use compression::Compression;
-pub use config::{Connections, GiveUpAfter, SubscriptionConfig, WebhookFormat};
+pub use config::{Connections, GiveUpAfter, Keyless, SubscriptionConfig, WebhookFormat};
 pub use declare::{alter_queue_for_code, declared_changes};
 pub use error::{FORMAT_VERSION, MetadataError};
 pub use notifications::{Notification, Notifications, Outage};

@@ -38,7 +38,7 @@ impl FormerTopics {
     }
 }
 
-/// Messages that the subscriber selects, but that were passed before its filter became wider or before it was added.
+/// Messages that the subscriber selects, but that were passed before its filter became wider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PassedMessages {
     pub partitions: BTreeSet<i16>,
@@ -46,15 +46,12 @@ pub struct PassedMessages {
     from: (i64, i16),
     /// Until when `status` reports them, in milliseconds since the Unix epoch.
     pub until: i64,
-    /// Some of them are jobs that were stored before the subscriber was added.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_earlier_jobs: bool,
 }
 
 impl PassedMessages {
     #[must_use]
     pub fn new(partition: i16, from: MessageId, until: i64) -> Self {
-        Self { partitions: BTreeSet::from([partition]), from: (from.timestamp, from.sequence), until, has_earlier_jobs: false }
+        Self { partitions: BTreeSet::from([partition]), from: (from.timestamp, from.sequence), until }
     }
 
     /// A seek of the partitions to this id delivers them all, and skips no unfinished message.
@@ -66,7 +63,6 @@ impl PassedMessages {
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
         self.partitions.extend(other.partitions);
-        self.has_earlier_jobs |= other.has_earlier_jobs;
         Self { from: self.from.min(other.from), until: self.until.max(other.until), ..self }
     }
 }

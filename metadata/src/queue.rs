@@ -89,6 +89,9 @@ pub struct QueueRecord {
     pub former_partitions: Vec<FormerPartitions>,
     #[serde(flatten, default)]
     pub origins: Origins,
+    /// Set from the queue's creation until one of its subscribers is deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_former_subscribers: bool,
 }
 
 /// Who has set the values that an application's code can set too. Where it is not stored, it counts as an operator.
@@ -216,6 +219,7 @@ impl QueueRecord {
             dedup_window_ms,
             former_partitions: Vec::new(),
             origins,
+            no_former_subscribers: true,
         };
         record.change_compression(spec.compression.as_deref())?;
         if is_for_jobs {
@@ -312,6 +316,7 @@ impl QueueRecord {
             dedup_window_ms: None,
             former_partitions: Vec::new(),
             origins: Origins::default(),
+            no_former_subscribers: true,
         }
     }
 }

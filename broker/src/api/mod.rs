@@ -90,6 +90,7 @@ use self::status::greeter::Greeter;
 pub use self::status::problems;
 use self::status::report::Status;
 pub use self::status::subscription_status::{is_lag_pending, subscription_status};
+pub use self::subscribers::defaults::default_options;
 pub use self::subscribers::deletion::DeletionPreview;
 use self::subscribers::positions::Positions;
 use self::subscribers::subscriber_records::SubscriberRecords;

@@ -30,13 +30,6 @@ pub fn shown_until() -> Moment {
 /// The warning for `status` and for a consumer's log.
 pub fn passed_warning(queue: &Queue, subscriber: &str, passed: &PassedMessages) -> String {
     let partitions = passed.partitions.iter().map(i16::to_string).collect::<Vec<_>>().join(",");
-    if passed.has_earlier_jobs {
-        let seek = format!("hqueue seek {} {subscriber} earliest --partition {partitions}", queue.name);
-        return format!(
-            "the jobs that were stored before the subscriber was added will not run, because it started at latest; `{seek}` runs them, \
-             and repeats the jobs that have finished since"
-        );
-    }
     let seek = format!("hqueue seek {} {subscriber} {} --partition {partitions}", queue.name, text_of_id(passed.position()));
     format!(
         "messages that the filter now selects were skipped before it was widened; `{seek}` delivers them, and repeats the finished \

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use hqueue::{Admin, Position, SubscriberSpec};
-use hqueue_metadata::{Ordering, SubscriptionConfig, is_webhook};
+use hqueue::{Position, SubscriberSpec};
+use hqueue_broker::default_options;
+use hqueue_metadata::{Ordering, is_webhook};
 
 use super::endpoints::Endpoints;
 use super::filter::FilterFlags;
@@ -18,7 +19,8 @@ use crate::values;
 /// Add a subscriber to a queue.
 ///
 /// With --address, the broker pushes to these endpoints until the subscriber is deleted. Without it, the broker keeps the
-/// checkpoints and waits for an endpoint to register.
+/// checkpoints and waits for an endpoint to register. The subscribers `tasks` and `celery` get the defaults of their workers:
+/// --from earliest, --ordering key, --keyless parallel and --give-up-after ttl, and for `celery` --max-run-time 7d.
 #[derive(Args, Debug)]
 pub(crate) struct AddSubscriber {
     #[arg(value_parser = values::queue)]
@@ -38,7 +40,8 @@ pub(crate) struct AddSubscriber {
     partitions: Vec<i16>,
     /// Start a new subscriber here: earliest, latest, a time such as -10m, or an id.
     ///
-    /// With latest, the default, it gets only messages that are put from now on. To move an existing subscriber, use `seek`.
+    /// By default, a queue's first subscriber starts at earliest, unless it has a --match. Later ones start at latest, and get only
+    /// messages that are put from now on. To move an existing subscriber, use `seek`.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     from: Option<Position>,
     #[command(flatten)]
@@ -48,8 +51,8 @@ pub(crate) struct AddSubscriber {
 }
 
 /// Rejects options that conflict, and warns about those that have no effect.
-fn check(given: &BTreeMap<String, String>, addresses: &[String]) -> Result<(), Failure> {
-    let mut all = SubscriptionConfig::default();
+fn check(name: &str, given: &BTreeMap<String, String>, addresses: &[String]) -> Result<(), Failure> {
+    let mut all = default_options(false, name, addresses);
     all.apply(given).map_err(Failure::usage)?;
     let has_webhook = addresses.iter().any(|address| is_webhook(address));
     let conditions = [
@@ -64,25 +67,11 @@ fn check(given: &BTreeMap<String, String>, addresses: &[String]) -> Result<(), F
     Ok(())
 }
 
-/// Prints the warnings of a subscriber for workers that was just added at the default position. They say if it has missed stored jobs.
-pub(super) async fn warn_about_earlier_jobs(admin: &Admin, queue: &str, subscriber: &str) {
-    if !matches!(subscriber, "tasks" | "celery") {
-        return;
-    }
-    let warnings = match admin.subscription_status(queue, subscriber).await {
-        Ok(status) => status.warnings,
-        Err(error) => vec![format!("cannot tell whether it starts after stored jobs: {error}")],
-    };
-    for warning in warnings {
-        warn(format_args!("subscriber {queue}/{subscriber}: {warning}"));
-    }
-}
-
 impl AddSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (topics, filter) = self.filter.read()?;
         let mut options = self.options.0;
-        check(&options, &self.endpoints.addresses()?)?;
+        check(&self.subscriber, &options, &self.endpoints.addresses()?)?;
         options.extend(self.endpoints.headers()?);
         let spec = SubscriberSpec {
             name: self.subscriber,
@@ -96,9 +85,6 @@ impl AddSubscriber {
         let admin = self.connection.open().await?.admin();
         admin.add_filtered_subscriber(&self.queue, &spec, &filter, &secrets).await?;
         done(format_args!("added subscriber {} to queue {}", spec.name, self.queue));
-        if self.from.is_none() {
-            warn_about_earlier_jobs(&admin, &self.queue, &spec.name).await;
-        }
         Ok(())
     }
 }

@@ -14,7 +14,6 @@ use hqueue_protocol::values::boolean;
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::add_subscriber::warn_about_earlier_jobs;
 use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
 use crate::definitions::{self, QueueEntry, inline, list_schedules};
@@ -98,11 +97,6 @@ impl Apply {
             }
             applier.execute(&queues, &plans).await?;
             done(format_args!("applied {}", file.name));
-            for change in changes.iter().filter(|change| change.new && !change.settings.contains_key("from")) {
-                if let Some(subscriber) = &change.subscriber {
-                    warn_about_earlier_jobs(&admin, &change.queue, subscriber).await;
-                }
-            }
         }
         if self.connection.is_json() {
             print_json(&json!({"dry_run": self.dry_run, "changes": changes, "kept": kept}))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue::{Admin, ErrorCode, Polled, Position, PullConsumer};
+use hqueue::{Admin, ErrorCode, Polled, Position, PullConsumer, SubscriberSpec};
 use tokio::time::timeout;
 
 use crate::connection::Connection;
@@ -41,9 +41,10 @@ pub(crate) struct Poll {
     max: u32,
     /// Start a new subscriber here: earliest, latest, a time such as -10m, or an id.
     ///
-    /// With latest, it gets only messages that are put from now on. To move an existing subscriber, use `seek`.
-    #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
-    from: Position,
+    /// By default, a queue's first subscriber starts at earliest. Later ones start at latest, and get only messages that are put
+    /// from now on. To move an existing subscriber, use `seek`.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+    from: Option<Position>,
     /// Do not commit, so the next poll returns the same messages.
     #[arg(long)]
     no_commit: bool,
@@ -63,7 +64,7 @@ impl Poll {
         let client = self.connection.open().await?;
         let queue = client.queue(&self.queue)?;
         let consumer = queue.pull_consumer(self.name.as_str())?;
-        let polled = self.poll(&consumer).await?;
+        let polled = self.poll(&consumer, &client.admin()).await?;
         let mut out = BufWriter::with_capacity(64 * 1024, io::stdout().lock());
         for message in polled.messages() {
             write_message(&mut out, self.id_flag.style(self.connection.format), message)?;
@@ -94,17 +95,21 @@ impl Poll {
         }
     }
 
-    /// As the library does it, with the name made if it is new.
-    async fn poll(&self, consumer: &PullConsumer) -> Result<Polled, Failure> {
+    /// Creates the subscriber if its name is new.
+    async fn poll(&self, consumer: &PullConsumer, admin: &Admin) -> Result<Polled, Failure> {
         let wait = self.wait.unwrap_or_default();
         match consumer.poll_all(self.max, wait).await {
-            // The name is new.
             Err(error) if error.code() == Some(ErrorCode::NotFound) => {
-                consumer.begin(self.from).await?;
-                if self.from == Position::Latest {
+                let spec = SubscriberSpec { name: self.name.clone(), start: self.from, ..SubscriberSpec::default() };
+                match admin.add_subscriber(&self.queue, &spec).await {
+                    Err(error) if error.code() == Some(ErrorCode::Exists) => {}
+                    added => added?,
+                }
+                let polled = consumer.poll_all(self.max, wait).await?;
+                if polled.is_empty() && matches!(self.from, None | Some(Position::Latest)) {
                     note(format_args!("subscriber {} is new, so it gets only messages that are put from now on", self.name));
                 }
-                Ok(consumer.poll_all(self.max, wait).await?)
+                Ok(polled)
             }
             polled => Ok(polled?),
         }

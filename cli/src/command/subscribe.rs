@@ -45,9 +45,10 @@ pub(crate) struct Subscribe {
     partitions: Vec<i16>,
     /// Start a new subscriber here: earliest, latest, a time such as -10m, or an id.
     ///
-    /// With latest, it gets only messages that are put from now on. To move an existing subscriber, use `seek`.
-    #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
-    from: Position,
+    /// By default, a queue's first subscriber starts at earliest, unless it has a --match. Later ones start at latest, and get only
+    /// messages that are put from now on. To move an existing subscriber, use `seek`.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+    from: Option<Position>,
     /// Receive messages on connections that this command opens.
     ///
     /// That works behind NAT or a firewall. By default, the command listens on a port, which the brokers must be able to reach.
@@ -94,7 +95,10 @@ impl Subscribe {
         let url = self.forward.url()?;
         let (is_attached, hqueue) = (self.attach || url.is_some(), self.connection.open().await?);
         let queue = hqueue.queue(&self.queue)?;
-        let mut wanted = Subscription::new(&self.name).from(self.from);
+        let mut wanted = Subscription::new(&self.name);
+        if let Some(from) = self.from {
+            wanted = wanted.from(from);
+        }
         wanted.topics = topics;
         wanted.partitions = self.partitions.into_iter().map(|partition| (partition, None)).collect();
         let (sender, mut failed) = mpsc::channel(1);

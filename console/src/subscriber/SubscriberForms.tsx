@@ -87,16 +87,19 @@ function readHeaders(values: FormValues): Record<string, string> | undefined {
   return headers.size ? Object.fromEntries(headers) : undefined;
 }
 
+const DEFAULT_START_HINT = "By default, a queue's first subscriber starts at earliest, and later ones at latest.";
+
 export function AddSubscriber({ queue }: { queue: string }) {
   const submit = async (values: FormValues) => {
     const name = values.text("name");
-    const start = await resolvePosition(queue, withLocalZone(values.text("from")));
+    const from = values.text("from");
+    const start = from ? await resolvePosition(queue, withLocalZone(from)) : undefined;
     await send("POST", `${queuePath(queue)}/subscribers`, {
       name,
       addresses: values.lines("addresses"),
       ...readTopics(values),
       match: parseHeaders(values.lines("match")),
-      from: start.position,
+      from: start?.position,
       secrets: readSecrets(values),
       headers: readHeaders(values),
     });
@@ -107,7 +110,7 @@ export function AddSubscriber({ queue }: { queue: string }) {
     <FormDialog title={`Add a subscriber to ${queue}`} action="Add" submit={submit}>
       <Field label="Name" name="name" required />
       <RoutingFields />
-      <Field label="Start from" name="from" initial="latest" required hint={POSITION_HINT} />
+      <Field label="Start from" name="from" placeholder="Default" hint={`${POSITION_HINT} ${DEFAULT_START_HINT}`} />
     </FormDialog>
   );
 }

@@ -90,7 +90,8 @@ pub struct SubscriberSpec {
     pub topics: Vec<Bytes>,
     /// Only these partitions. Empty: all.
     pub partitions: Vec<i16>,
-    /// The start position. `None`: after the newest message.
+    /// The start position. `None`: the oldest message for `tasks`, `celery` and a queue's first subscriber without conditions on
+    /// headers, and after the newest message for any other.
     pub start: Option<Position>,
     /// Options as on the command line, without the dashes: `call-timeout` is `5s`.
     pub options: BTreeMap<String, String>,

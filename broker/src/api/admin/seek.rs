@@ -64,7 +64,7 @@ impl Seeks {
         if keep_waiting && prefix == BACKWARD_ONLY {
             return Err(Refusal::invalid("`keep_waiting` and `backward_only` exclude each other"));
         }
-        let position = format!("{prefix}{}", absolute(parse_position(Some(position))?, Moment::now()));
+        let position = format!("{prefix}{}", absolute(parse_position(position)?, Moment::now()));
         let partitions = self.partitions_to_seek(&queue, name, partitions).await?;
         self.broker.router.check_online(&queue, &partitions, "nothing is moved")?;
         let all = SeekPart { queue: queue.name.to_string(), subscriber: name.to_owned(), position, partitions, keep_waiting };
@@ -101,7 +101,7 @@ impl Seeks {
         }
     }
 
-    /// Ends the warning about messages that a wider filter or a late start has missed in these partitions.
+    /// Ends the warning about messages that a wider filter has missed in these partitions.
     async fn forget_passed(&self, queue: &Queue, name: &str, partitions: &[i16]) {
         let forget = |record: &mut SubscriberRecord| {
             record.passed.iter_mut().for_each(|passed| passed.partitions.retain(|partition| !partitions.contains(partition)));
@@ -159,7 +159,7 @@ impl Seeks {
         let queue = &*self.broker.registry.find(args.queue.as_bytes()).await?;
         let name = &*check_name(args.subscriber.as_bytes())?;
         let (prefix, position) = split_prefix(&args.position);
-        let position = parse_position(Some(position))?;
+        let position = parse_position(position)?;
         // Every position is resolved before any checkpoint moves.
         let mut moves = Vec::new();
         for &partition in &args.partitions {
@@ -309,7 +309,7 @@ impl Seeks {
     /// Counts the messages that [`seek`](Self::seek) would replay and skip.
     pub async fn preview_seek(&self, context: RequestContext, mut args: rpc::PreviewSeekArgs) -> Result<TSeekPreview, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
-        args.position = absolute(parse_position(Some(&args.position))?, Moment::now());
+        args.position = absolute(parse_position(&args.position)?, Moment::now());
         args.partitions = self.partitions_to_seek(&queue, &String::from_utf8_lossy(&args.subscriber), args.partitions).await?;
         self.broker.router.check_online(&queue, &args.partitions, "the seek would fail")?;
         let mut total = self.preview_seek_local(context, args.clone()).await?;
@@ -322,7 +322,7 @@ impl Seeks {
 
     pub async fn preview_seek_local(&self, _: RequestContext, args: rpc::PreviewSeekArgs) -> Result<TSeekPreview, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
-        let (name, position) = (check_name(&args.subscriber)?, parse_position(Some(&args.position))?);
+        let (name, position) = (check_name(&args.subscriber)?, parse_position(&args.position)?);
         // Only the next owner of a partition knows that it has not claimed it yet.
         self.broker.router.check_online(&queue, &args.partitions, "the seek cannot be previewed")?;
         let counter = SeekCounter::new(&queue, args.partitions.len());

@@ -5,7 +5,7 @@ use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{Notifications, OPTION_NAMES, SubscriberRecord, SubscriptionConfig, check_topics};
+use hqueue_metadata::{Notifications, OPTION_NAMES, SubscriberRecord, check_topics};
 use hqueue_protocol::generated::{TErrorCode, TSkippedMessages, TSubscriberChanges};
 use hqueue_protocol::rpc;
 
@@ -13,16 +13,17 @@ use super::subscriber_endpoints::SubscriberEndpoints;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::members::registrations::Registrations;
+use crate::api::subscribers::defaults::default_options;
+use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, parse_position};
 use crate::api::subscribers::subscriber_records::{SubscriberRecords, already_exists};
-use crate::api::subscribers::{earlier_jobs, filters};
 use crate::catalog::Queue;
 use crate::memory::limit;
 use crate::peer::SETTLE_TIMEOUT;
 use crate::peer::calls::{Narrowing, ReadEvidence};
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
-use crate::subscription::{Evidence, Subscription, is_for_workers};
+use crate::subscription::{Evidence, Subscription};
 use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,12 +63,15 @@ impl SubscriptionAdmin {
         paused: bool,
     ) -> Result<(), Refusal> {
         let (queue, spec) = (self.broker.registry.find(&args.queue_name).await?, args.spec);
-        let (name, from) = (check_name(&spec.name.unwrap_or_default())?, parse_position(spec.start_position.as_deref())?);
+        let name = check_name(&spec.name.unwrap_or_default())?;
+        let from = spec.start_position.as_deref().map(parse_position).transpose()?;
+        let defaults =
+            default_options(queue.name.dead_letter_of().is_some(), &name, spec.addresses.as_deref().unwrap_or_default());
         limit::check_filter(spec.topics.as_deref())?;
         let mut record = SubscriberRecord {
             topics: check_topics(spec.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
             partitions: check_partitions(&queue, spec.partitions)?,
-            options: SubscriptionConfig::for_new_subscription(),
+            options: defaults.clone(),
             paused,
             ..Default::default()
         };
@@ -75,7 +79,7 @@ impl SubscriptionAdmin {
         let mut options = spec.options.unwrap_or_default();
         let headers = take_headers(&mut options)?;
         record.options.apply(&options).map_err(Refusal::invalid)?;
-        self.records.check_options(context, &queue, &SubscriptionConfig::for_new_subscription(), &record.options).await?;
+        self.records.check_options(context, &queue, &defaults, &record.options).await?;
         let _lock = self.records.lock(&queue, &name).await?;
         let is_fixed = spec.addresses.as_ref().is_some_and(|addresses| !addresses.is_empty());
         if self.records.stored(&queue, &name).await?.is_some() || (is_fixed && self.records.is_registered(&queue, &name).await?) {
@@ -85,19 +89,17 @@ impl SubscriptionAdmin {
         if spec.from_consumer != Some(true) {
             record.mark_chosen_by_operator();
         }
-        let added = self.positions.create_subscriber(&queue, &name, &record, |_| from).await;
+        let added = async {
+            let default_start = self.positions.default_start(&queue, &name, &record).await?;
+            self.positions.create_subscriber(&queue, &name, &record, |_| from.unwrap_or(default_start)).await
+        };
+        let added = added.await;
         // On ZooKeeper, pruning lists the secrets of all subscribers. Any that an interrupted command has left go with the next change.
         if record.secrets.is_some() && added.is_err() {
             self.endpoints.prune(queue.name.as_str(), &name).await;
         }
         let _memory = added?;
         self.settle(&queue, &name).await;
-        if spec.start_position.is_none()
-            && is_for_workers(&name, &record.addresses)
-            && let Err(refusal) = earlier_jobs::note(&self.broker, &queue, &name, &record.partitions).await
-        {
-            tracing::warn!(queue = %queue.name, subscriber = name, "cannot tell whether it starts after stored jobs: {refusal}");
-        }
         Ok(())
     }
 
@@ -106,6 +108,7 @@ impl SubscriptionAdmin {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let name = &*String::from_utf8_lossy(&args.subscriber);
         let mut lock = self.records.lock(&queue, name).await?;
+        self.positions.remember_before_deletion(&queue, name).await?;
         let _suspended = queue.inbox.suspend(name);
         // The record goes first: while it exists, the reconcilers restore deleted checkpoints.
         let mut existed = self.records.delete(&queue, name).await?;

@@ -13,6 +13,7 @@ use hqueue_protocol::position::Position;
 
 use super::options;
 use crate::api::RequestContext;
+use crate::api::subscribers::defaults::default_options;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, check_size, parse_position};
 use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, Turn};
@@ -39,7 +40,7 @@ pub struct Wanted {
     /// The process has named no topics, so it gets those of the operator.
     inherits_topics: bool,
     runs_tasks: bool,
-    start: Position,
+    start: Option<Position>,
     partition_starts: BTreeMap<i16, Position>,
 }
 
@@ -47,21 +48,21 @@ impl Wanted {
     pub fn parse(queue: &Queue, request: TRegistration) -> Result<Self, Refusal> {
         let is_returning = is_returning(&request);
         let name = check_name(request.subscriber.as_deref().unwrap_or_default())?;
-        let mut start = parse_position(request.start_position.as_deref())?;
+        let mut start = request.start_position.as_deref().map(parse_position).transpose()?;
         let mut partition_starts = BTreeMap::new();
         for (partition, text) in request.partition_start_positions.unwrap_or_default() {
             queue.check_partition(partition)?;
-            partition_starts.insert(partition, parse_position(Some(&text))?);
+            partition_starts.insert(partition, parse_position(&text)?);
         }
         // The consumer was running before this queue was created, so all of its messages are new to it.
         if request.queue_i_d.is_some_and(|id| !id.is_empty() && id != queue.uid.to_string()) {
-            (start, partition_starts) = (Position::Earliest, BTreeMap::new());
+            (start, partition_starts) = (Some(Position::Earliest), BTreeMap::new());
         }
         limit::check_filter(request.topics.as_deref())?;
         let mut record = SubscriberRecord {
             topics: check_topics(request.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
             partitions: check_partitions(queue, request.partitions)?,
-            options: SubscriptionConfig::for_new_subscription(),
+            options: defaults(queue, &name),
             ..Default::default()
         };
         record.options.filter = filters::of_subscriber(request.filter)?;
@@ -130,9 +131,13 @@ impl Wanted {
         is_unchanged
     }
 
-    fn start_of(&self, partition: i16) -> Position {
-        self.partition_starts.get(&partition).copied().unwrap_or(self.start)
+    fn start_of(&self, partition: i16) -> Option<Position> {
+        self.partition_starts.get(&partition).copied().or(self.start)
     }
+}
+
+fn defaults(queue: &Queue, name: &str) -> SubscriptionConfig {
+    default_options(queue.name.dead_letter_of().is_some(), name, &[])
 }
 
 /// Whether the process has been registered before.
@@ -229,8 +234,9 @@ impl Enrollment {
         if wanted.runs_tasks && record.options.ordering == Ordering::Key && !record.consumer_options.contains_key("keyless") {
             record.options.set("keyless", "parallel").map_err(Refusal::failed)?;
         }
-        let _memory =
-            self.positions.create_subscriber(queue, &wanted.name, &record, |partition| wanted.start_of(partition)).await?;
+        let default_start = self.positions.default_start(queue, &wanted.name, &record).await?;
+        let start_of = |partition| wanted.start_of(partition).unwrap_or(default_start);
+        let _memory = self.positions.create_subscriber(queue, &wanted.name, &record, start_of).await?;
         Ok(Enrolled { options: record.options, warnings: None })
     }
 
@@ -290,7 +296,12 @@ impl Enrollment {
         added.retain(|p| !stored.reads(*p));
         // A stored subscriber is always served, even if it is not running yet.
         let _memory = (!added.is_empty()).then(|| self.positions.admit(queue, name, &added, 0)).transpose()?;
-        self.positions.initialize(queue, name, &added, |partition| wanted.start_of(partition)).await?;
+        if !added.is_empty() {
+            let default_start = self.positions.default_start(queue, name, stored).await?;
+            self.positions
+                .initialize(queue, name, &added, |partition| wanted.start_of(partition).unwrap_or(default_start))
+                .await?;
+        }
         let all: BTreeSet<i16> = added.iter().chain(&stored.partitions).copied().collect();
         let extend = |record: &mut SubscriberRecord| {
             let reads_all = all.iter().copied().eq(0..queue.partitions());

@@ -1,7 +1,7 @@
 //! A subscriber's record and positions, which both commands and consumers change.
 
+pub mod defaults;
 pub mod deletion;
-pub mod earlier_jobs;
 pub mod filters;
 pub mod narrowing;
 pub mod notify_target;

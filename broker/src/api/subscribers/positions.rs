@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{CoordinationError, MAX_PAYLOAD_BYTES, Node, Observed, delete_tree};
-use hqueue_metadata::{Checkpoint, MetadataError, Record, SubscriberRecord, paths};
+use hqueue_metadata::{Checkpoint, MetadataError, QueueRecord, Record, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TSubscriberSpec};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
@@ -21,6 +21,7 @@ use crate::memory::limit;
 use crate::memory::{Charge, Size};
 use crate::peer::{Access, Route};
 use crate::refusal::Refusal;
+use crate::subscription::is_for_workers;
 use crate::time::Moment;
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,6 +36,42 @@ pub struct Positions {
 impl Positions {
     pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>) -> Self {
         Self { records, broker }
+    }
+
+    /// Where a subscriber starts if nobody has named a position.
+    ///
+    /// A queue's first subscriber gets the messages that were put before it, because its producer may have been deployed a moment
+    /// earlier. That does not apply to one with a `match`, which usually belongs to a customer who has just signed up.
+    pub async fn default_start(&self, queue: &Queue, name: &str, record: &SubscriberRecord) -> Result<Position, Refusal> {
+        let gets_stored_messages = is_for_workers(name, &record.addresses)
+            || (record.options.filter.headers.is_empty() && self.is_first(queue, name).await?);
+        Ok(if gets_stored_messages { Position::Earliest } else { Position::Latest })
+    }
+
+    /// Whether the queue has never had another subscriber.
+    async fn is_first(&self, queue: &Queue, name: &str) -> Result<bool, Refusal> {
+        if queue.subscription_count() > usize::from(queue.subscription(name).is_ok()) {
+            return Ok(false);
+        }
+        // This broker may not have seen the latest commands. A deletion changes the queue's record first, so that is read last.
+        let (queue, metadata) = (queue.name.as_str(), &self.broker.metadata);
+        let stored = metadata.coordinator().children(&paths::subscribers(queue)).await?;
+        let has_others = stored.iter().flatten().any(|other| other != name && paths::is_subscriber(other));
+        Ok(!has_others && metadata.queue(queue).await?.is_some_and(|stored| stored.record.no_former_subscribers))
+    }
+
+    /// Keeps the next subscriber from counting as the queue's first once this one is deleted. The caller holds its lock.
+    pub async fn remember_before_deletion(&self, queue: &Queue, name: &str) -> Result<(), Refusal> {
+        if queue.record().0.no_former_subscribers
+            && (queue.subscription(name).is_ok() || self.records.stored(queue, name).await?.is_some())
+        {
+            let remember = |record: &mut QueueRecord| {
+                record.no_former_subscribers &= record.uid != queue.uid;
+                Ok::<_, Refusal>(())
+            };
+            self.broker.metadata.update(&paths::queue(queue.name.as_str()), remember).await?;
+        }
+        Ok(())
     }
 
     /// Writes a new subscriber's checkpoints and then its record. A failure leaves no checkpoints behind, unless the name had some
@@ -150,7 +187,7 @@ impl Positions {
     pub async fn initialize_local(&self, context: RequestContext, args: rpc::AddSubscriberArgs) -> Result<(), Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let (name, position) =
-            (check_name(&args.spec.name.unwrap_or_default())?, parse_position(args.spec.start_position.as_deref())?);
+            (check_name(&args.spec.name.unwrap_or_default())?, parse_position(&args.spec.start_position.unwrap_or_default())?);
         let _suspended = queue.inbox.suspend(&name);
         for chunk in args.spec.partitions.unwrap_or_default().chunks(CONCURRENT_REQUESTS) {
             let mut ids = Vec::new();
@@ -230,9 +267,8 @@ pub fn check_partitions(queue: &Queue, partitions: Option<Vec<i16>>) -> Result<V
     Ok(partitions)
 }
 
-/// An absent position means `latest`.
-pub fn parse_position(text: Option<&str>) -> Result<Position, Refusal> {
-    text.map_or(Ok(Position::Latest), |text| text.parse().map_err(Refusal::invalid))
+pub fn parse_position(text: &str) -> Result<Position, Refusal> {
+    text.parse().map_err(Refusal::invalid)
 }
 
 /// Formats a position so that its meaning does not depend on the receiving broker's clock.

@@ -51,7 +51,7 @@ pub struct Reporter {
     last_error: Mutex<Option<LastError>>,
     /// The warning in the subscriber's record.
     pub stored_notice: Notice,
-    /// The warning about the messages for which a wider filter, or the subscriber itself, came too late.
+    /// The warning about the messages for which a wider filter came too late.
     pub passed_notice: Notice,
     pub pull_notice: Notice,
     /// The warning about a job that failed until its task's `expires`.

@@ -50,27 +50,32 @@ struct Plan {
 impl Definitions<'_> {
     /// Returns a [`Definition`] as JSON.
     pub async fn get(self, _: RequestContext, args: rpc::GetDefinitionArgs) -> Result<String, Refusal> {
-        self.export(&queue_name(&args.queue_name)?, &Settings::new(), &Settings::new()).await
+        self.export(&queue_name(&args.queue_name)?, &Settings::new(), |_, _| Settings::new()).await
     }
 
     /// The same without the defaults.
     pub async fn get_brief(self, _: RequestContext, args: rpc::GetBriefDefinitionArgs) -> Result<String, Refusal> {
         let name = queue_name(&args.queue_name)?;
         let mut queue_defaults = queue::defaults(&queue::default_record(&name)?);
-        // A reader needs these two to understand a queue.
+        // A reader needs this to understand a queue.
         queue_defaults.retain(|name, _| name != "partitions");
-        self.export(&name, &queue_defaults, &Subscriber::with_defaults().settings()).await
+        self.export(&name, &queue_defaults, Subscriber::defaults).await
     }
 
     /// Leaves out the given settings. Each subscriber is encoded as soon as it is read, because the text is much smaller.
-    async fn export(self, name: &str, of_queue: &Settings, of_subscribers: &Settings) -> Result<String, Refusal> {
+    async fn export(
+        self,
+        name: &str,
+        of_queue: &Settings,
+        of_subscriber: fn(&Subscriber, &str) -> Settings,
+    ) -> Result<String, Refusal> {
         let record = self.queue(name).await?.ok_or_else(|| Refusal::no_queue(name))?;
         let names = self.subscriber_names(name).await?;
         let read = |subscriber: String| async move {
             let settings = self
                 .subscriber(name, &subscriber)
                 .await?
-                .map(|found| serde_json::to_string(&exported(found.definition(&subscriber), of_subscribers)));
+                .map(|found| serde_json::to_string(&exported(found.settings(), &of_subscriber(&found, &subscriber))));
             Ok::<_, Refusal>(settings.transpose().map_err(Refusal::failed)?.map(|settings| (subscriber, settings)))
         };
         let found: Vec<_> = stream::iter(names).map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
@@ -271,7 +276,7 @@ impl Definitions<'_> {
                 stored = implied.map(|record| Subscriber::new(record, Some(Default::default())));
             }
         }
-        let plan = SubscriberPlan::new(stored, settings, partitions, endpoints)?;
+        let plan = SubscriberPlan::new(name, stored, settings, partitions, endpoints)?;
         if let Some(queue) = queue.filter(|_| plan.overrides_members())
             && records.is_registered(queue, name).await?
         {

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::settings::{Given, PlanError, bytes, bytes_value, differences, list, number, settings, table, text};
 use crate::api::admin::subscriber_endpoints::SubscriberEndpoints;
+use crate::api::subscribers::defaults::default_options;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::notify_target::NotifyTarget;
 use crate::api::subscribers::positions::parse_position;
@@ -19,7 +20,6 @@ use crate::memory::limit;
 use crate::peer::Router;
 use crate::peer::calls::Narrowing;
 use crate::refusal::Refusal;
-use crate::subscription::is_for_workers;
 use crate::webhook::{FixedHeaders, HEADERS_OPTION, Secrets};
 
 /// What is stored about a subscriber.
@@ -45,18 +45,14 @@ impl Subscriber {
         Self { record: if is_from_consumer { stored } else { chosen }, secrets, is_from_consumer }
     }
 
-    pub(super) fn with_defaults() -> Self {
-        let record = SubscriberRecord { options: SubscriptionConfig::for_new_subscription(), ..Default::default() };
+    fn with_defaults(name: &str, addresses: &[String]) -> Self {
+        let record = SubscriberRecord { options: default_options(false, name, addresses), ..Default::default() };
         Self { record, secrets: Some(Secrets::default()), is_from_consumer: false }
     }
 
-    /// Its settings, and the start position that its workers would give it on another broker.
-    pub(super) fn definition(&self, name: &str) -> Settings {
-        let mut settings = self.settings();
-        if is_for_workers(name, &self.record.addresses) {
-            settings.insert("from".to_owned(), json!("earliest"));
-        }
-        settings
+    /// The settings that it would have if a definition named none but its addresses.
+    pub(super) fn defaults(&self, name: &str) -> Settings {
+        Self::with_defaults(name, &self.record.addresses).settings()
     }
 
     pub(super) fn settings(&self) -> Settings {
@@ -102,24 +98,28 @@ pub(super) struct SubscriberPlan {
 
 impl SubscriberPlan {
     pub(super) fn new(
+        name: &str,
         stored: Option<Subscriber>,
         settings: Settings,
         partitions: i16,
         endpoints: &SubscriberEndpoints,
     ) -> Result<Self, PlanError> {
-        let (is_new, old, mut given) =
-            (stored.is_none(), stored.unwrap_or_else(Subscriber::with_defaults), Given::new(settings)?);
-        let secrets = old.secrets.clone().unwrap_or_default();
+        let is_new = stored.is_none();
+        let mut given = Given::new(settings)?;
+        let secrets = stored.as_ref().and_then(|stored| stored.secrets.clone()).unwrap_or_default();
+        let from =
+            given.parse("from", |text| parse_position(text).map(|_| text.to_owned()).map_err(|error| error.to_string()))?;
+        let addresses = given.take("addresses", |value| {
+            let addresses = list(value, |address| Ok(trim(&text(address)?).to_owned()))?;
+            endpoints.redact(&addresses, &secrets.record).map(|_| addresses).map_err(|error| error.to_string())
+        })?;
+        let old = stored.unwrap_or_else(|| Subscriber::with_defaults(name, addresses.as_deref().unwrap_or_default()));
         let mut plan = Self {
             is_new,
             new: old.clone(),
             old,
-            from: given
-                .parse("from", |text| parse_position(Some(text)).map(|_| text.to_owned()).map_err(|error| error.to_string()))?,
-            addresses: given.take("addresses", |value| {
-                let addresses = list(value, |address| Ok(trim(&text(address)?).to_owned()))?;
-                endpoints.redact(&addresses, &secrets.record).map(|_| addresses).map_err(|error| error.to_string())
-            })?,
+            from,
+            addresses,
             signing: given.take("secrets", |value| unless_masked(value, secrets.record.signing.is_empty()))?.flatten(),
             headers: given
                 .take("headers", |value| unless_masked(value, secrets.headers.is_empty()))?
@@ -147,7 +147,7 @@ impl SubscriberPlan {
         }
         record.check_destinations().map_err(Refusal::invalid)?;
         if !is_new {
-            plan.kept = omitted.kept(plan.new.settings(), &Subscriber::with_defaults().settings());
+            plan.kept = omitted.kept(plan.new.settings(), &plan.new.defaults(name));
         }
         Ok(plan)
     }
@@ -204,7 +204,7 @@ impl SubscriberPlan {
             self.from
                 .iter()
                 .filter(|_| self.is_new)
-                .map(|from| ("from".to_owned(), Difference { old: json!("latest"), new: json!(from) })),
+                .map(|from| ("from".to_owned(), Difference { old: Value::Null, new: json!(from) })),
         );
         all
     }
