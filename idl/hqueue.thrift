@@ -405,8 +405,8 @@ struct TRegistration {
    */
   12: optional string queueID,
   /**
-   * The options of a new subscriber, as in TSubscriberSpec. If the subscriber exists they are only validated, and a difference from the
-   * stored ones is a warning in the reply and in the status.
+   * The options in the consumer's code, as in TSubscriberSpec. A process that starts also applies them to an existing subscriber, unless
+   * an operator has set them or they loosen its order. What does not apply is a warning in the reply and in the status.
    */
   13: optional map<string, string> options,
   /**
@@ -441,7 +441,12 @@ struct TRegistration {
    */
   21: optional i32 slots,
   /** The schedules that the worker's code declares, which may be none. Absent: the worker does not say. Requires tasks. */
-  22: optional list<TDeclaredSchedule> schedules
+  22: optional list<TDeclaredSchedule> schedules,
+  /**
+   * The process replaces one that had the same options, as a supervisor's child does. It is no deployment, so its options change no
+   * existing subscriber. A registration with a queueID never does either.
+   */
+  23: optional bool isReplacement
 }
 
 struct TRegistered {
@@ -1486,7 +1491,9 @@ struct TSubscriberChanges {
   3: optional map<string, string> options,
   4: optional list<string> secrets,
   /** Absent fields keep their values, except that new `topics` also replace the prefixes. Requires updateSubscriberFiltered. */
-  5: optional TFilter filter
+  5: optional TFilter filter,
+  /** Options that the operator no longer chooses. Each gets its value in the code of the consumer that started last, or its default. */
+  6: optional list<string> resetOptions
 }
 
 /** The effect that a seek would have. */

@@ -305,6 +305,8 @@ pub struct SubscriberChanges {
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     matches: Option<BTreeMap<String, String>>,
     options: Option<BTreeMap<String, OptionValue>>,
+    /// Options that the operator no longer chooses. Each gets its value in the consumer's code, or its default.
+    reset: Option<Vec<String>>,
     #[serde(default, deserialize_with = "not_null")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     secrets: Option<Vec<String>>,
@@ -316,12 +318,13 @@ pub struct SubscriberChanges {
 
 impl From<SubscriberChanges> for TSubscriberChanges {
     fn from(
-        SubscriberChanges { addresses, topics, topic_prefixes, matches, options, secrets, headers }: SubscriberChanges,
+        SubscriberChanges { addresses, topics, topic_prefixes, matches, options, reset, secrets, headers }: SubscriberChanges,
     ) -> Self {
         Self {
             addresses,
             topics: topics.map(to_bytes),
             options: Some(options::to_wire(options, headers)),
+            reset_options: reset,
             secrets,
             filter: to_filter(topic_prefixes, matches),
         }

@@ -13,6 +13,7 @@ mod config;
 mod declare;
 mod error;
 mod notifications;
+mod option_origins;
 mod option_table;
 mod options;
 mod passed;

@@ -27,6 +27,19 @@ pub struct OptionSpec {
     pub values: Values,
 }
 
+impl OptionSpec {
+    /// Ignores letter case, and takes underscores for hyphens.
+    pub fn named(name: &str) -> Result<&'static Self, OptionError> {
+        OPTIONS.iter().find(|option| is_keyword(name, option.name)).ok_or_else(|| OptionError::Unknown(name.to_owned()))
+    }
+
+    /// Its value in `config`. An option that is not set behaves like its first keyword, and is empty if it has none.
+    #[must_use]
+    pub fn text(&self, config: &SubscriptionConfig) -> String {
+        (self.values.get)(config).unwrap_or_else(|| self.values.keywords.first().copied().unwrap_or_default().to_owned())
+    }
+}
+
 /// What an option accepts, and the field that holds it.
 #[derive(Debug)]
 pub struct Values {
@@ -391,18 +404,16 @@ impl SubscriptionConfig {
         OPTIONS.iter().filter_map(|option| Some((option.name.to_owned(), (option.values.get)(self)?))).collect()
     }
 
-    /// Like [`texts`](Self::texts) for these options, with an empty text for one that is not set. Unknown names are left out.
+    /// The [text](OptionSpec::text) of each of these options. Unknown names are left out.
     #[must_use]
     pub fn texts_of<'a>(&self, names: impl Iterator<Item = &'a str>) -> BTreeMap<String, String> {
-        let options = names.filter_map(|name| OPTIONS.iter().find(|option| is_keyword(name, option.name)));
-        options.map(|option| (option.name.to_owned(), (option.values.get)(self).unwrap_or_default())).collect()
+        let options = names.filter_map(|name| OptionSpec::named(name).ok());
+        options.map(|option| (option.name.to_owned(), option.text(self))).collect()
     }
 
     /// Sets one option from its text. Names and keywords ignore letter case.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
-        let option = OPTIONS.iter().find(|option| is_keyword(name, option.name));
-        let values = &option.ok_or_else(|| OptionError::Unknown(name.to_owned()))?.values;
-        values.apply(self, value).map_err(|wanted| OptionError::BadValue {
+        OptionSpec::named(name)?.values.apply(self, value).map_err(|wanted| OptionError::BadValue {
             name: name.to_owned(),
             value: value.to_owned(),
             wanted,

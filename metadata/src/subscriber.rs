@@ -9,6 +9,7 @@ use hqueue_protocol::key::key_hash;
 use serde::{Deserialize, Serialize};
 
 use crate::notifications::Notifications;
+use crate::option_origins::OptionOrigins;
 use crate::passed::{FormerTopics, PassedMessages};
 use crate::{SubscriptionConfig, TopicsRecord, WebhookUrl, is_webhook};
 
@@ -64,9 +65,11 @@ pub struct SubscriberRecord {
     pub last_resume: Option<i64>,
     #[serde(skip_serializing_if = "Notifications::is_empty")]
     pub notifications: Notifications,
-    /// The options that the consumer which registered last has in its code. They are not in effect, and are only compared.
+    /// The options that the consumer which started last has in its code, whether or not they are in effect.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub consumer_options: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub option_origins: Option<OptionOrigins>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

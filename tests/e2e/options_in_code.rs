@@ -20,17 +20,60 @@ fn status_warnings(broker: &Broker) -> String {
     broker.subscription("q", "s").0.warnings.unwrap_or_default().join("\n")
 }
 
+fn option(broker: &Broker, name: &str) -> String {
+    broker.subscription("q", "s").0.options.unwrap()[name].clone()
+}
+
+/// Returns the warnings of a process that starts with these options.
+fn deploy(broker: &Broker, options: &[(&str, &str)]) -> Vec<String> {
+    attach(broker, request(options)).unwrap().1.warnings.unwrap_or_default()
+}
+
 #[test]
-fn a_difference_is_reported_until_the_operator_applies_it() {
+fn a_deployment_changes_the_options_but_a_reconnection_or_a_replacement_does_not() {
     let broker = Broker::start();
     broker.create("q", 1);
-    broker.run(&["add_subscriber", "q", "s", "--ordering", "none", "--retry-max", "2m"]).text();
-    let (_stream, attached) = attach(&broker, request(&[("Ordering", "KEY"), ("retry_max", "120s")])).unwrap();
-    let [warning] = &attached.warnings.unwrap()[..] else { panic!("there is one warning") };
-    assert!(warning.contains("(ordering is none, not key)"), "{warning}");
+    let old = request(&[("ordering", "key"), ("concurrency-per-key", "4"), ("max-attempts", "5")]);
+    let (_, first) = attach(&broker, old.clone()).unwrap();
+    assert!(deploy(&broker, &[("concurrency-per-key", "1"), ("Max_Attempts", "7")]).is_empty());
+    let reconnected = TRegistration { queue_i_d: first.queue_i_d, ..old.clone() };
+    for process in [reconnected, TRegistration { is_replacement: Some(true), ..old }] {
+        assert_eq!(attach(&broker, process).unwrap().1.warnings, None);
+    }
+    assert_eq!(["ordering", "concurrency-per-key", "max-attempts"].map(|name| option(&broker, name)), ["key", "1", "7"]);
+    assert!(!status_warnings(&broker).contains("not in effect"));
+}
+
+#[test]
+fn one_warning_has_the_command_that_applies_the_other_options() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    broker.run(&["add_subscriber", "q", "s", "--max-attempts", "5", "--retry-max", "2m"]).text();
+    deploy(&broker, &[]);
+    let warnings = deploy(&broker, &[("Ordering", "KEY"), ("retry_max", "120s"), ("max-attempts", "7"), ("linger", "1s")]);
+    let [warning] = &warnings[..] else { panic!("{warnings:?}") };
+    assert!(warning.contains("(max-attempts is 5, not 7; ordering is partition, not key)"), "{warning}");
     wait("status has it", PATIENCE, || status_warnings(&broker).contains(warning));
-    broker.run(&["set_subscriber", "q", "s", "--ordering", "key"]).text();
+    let command: Vec<_> = warning.split('`').nth(1).unwrap().split(' ').skip(1).collect();
+    broker.run(&command).text();
+    assert_eq!(["ordering", "max-attempts", "linger"].map(|name| option(&broker, name)), ["key", "7", "1s"]);
     wait("status no longer has it", PATIENCE, || !status_warnings(&broker).contains("not in effect"));
+}
+
+#[test]
+fn an_operator_hands_an_option_back_to_the_code() {
+    let mut broker = Broker::start();
+    broker.create("q", 1);
+    broker.run(&["add_subscriber", "q", "s", "--max-attempts", "16", "--batch-messages", "10"]).text();
+    broker.kill();
+    broker.restart();
+    assert_eq!(deploy(&broker, &[("max-attempts", "7"), ("ordering", "none")]).len(), 1);
+    assert_eq!(["max-attempts", "ordering"].map(|name| option(&broker, name)), ["16", "none"]);
+    broker.run(&["set_subscriber", "q", "s", "--reset", "max-atempts"]).refused(2, &["unknown option"]);
+    broker.run(&["set_subscriber", "q", "s", "--reset", "max-attempts,batch-messages"]).text();
+    assert_eq!(["max-attempts", "batch-messages"].map(|name| option(&broker, name)), ["7", "1000"]);
+    assert!(deploy(&broker, &[("max-attempts", "9")]).is_empty());
+    assert_eq!(option(&broker, "max-attempts"), "9");
 }
 
 #[test]
@@ -57,7 +100,7 @@ fn only_a_new_subscriber_for_tasks_gives_up_at_the_ttl() {
         broker.subscription("q", name).0.options.unwrap()["give-up-after"].clone()
     };
     assert_eq!(attach_worker("s", Some(false), &[]), "never");
-    assert_eq!(attach_worker("tasks", None, &[]), "never");
+    assert_eq!(attach_worker("tasks", None, &[]), "ttl");
     assert_eq!(attach_worker("jobs", Some(true), &[]), "ttl");
     broker.run(&["set_subscriber", "q", "jobs", "--give-up-after", "never"]).text();
     assert_eq!(attach_worker("jobs", Some(true), &[]), "never");

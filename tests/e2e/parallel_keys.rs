@@ -183,7 +183,7 @@ fn only_a_new_subscriber_for_tasks_is_parallel_by_default() {
         broker.subscription("q", "tasks").0.options.unwrap()["keyless"].clone()
     };
     let by_key = ("ordering", "key");
-    assert_eq!(keyless_after_attaching(None, &[by_key]), "ordered");
+    assert_eq!(keyless_after_attaching(None, &[by_key]), "parallel");
     run(&broker, "delete_subscriber q tasks --yes").text();
     for options in [&[("ordering", "none")][..], &[by_key, ("Keyless", "ordered")]] {
         assert_eq!(keyless_after_attaching(Some(true), options), "ordered");

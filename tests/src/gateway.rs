@@ -171,6 +171,7 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         main_worker_i_d: None,
         slots: None,
         schedules: None,
+        is_replacement: None,
         tasks: None,
     }
 }

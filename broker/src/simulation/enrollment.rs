@@ -92,13 +92,13 @@ fn a_fleet_takes_the_lock_only_to_change_the_subscriber_and_once_per_broker() {
         let (cluster, _brokers) = start().await;
         delete(&cluster).await;
         // These fleets create the subscriber, change nothing, have other options in their code, and change nothing again.
-        for (attempts, most_locks, is_warned) in [(5, BROKERS, false), (5, 0, false), (7, BROKERS, true), (7, 0, true)] {
+        for (attempts, most_locks) in [(5, BROKERS), (5, 0), (7, BROKERS), (7, 0)] {
             let before = locks_taken(&cluster);
             let fleet = attach_fleet(&cluster, with_attempts(attempts)).await;
             let taken = locks_taken(&cluster) - before;
             assert!(taken <= usize::from(most_locks), "{taken} locks");
-            assert!(fleet.iter().all(|(_, attached)| attached.warnings.is_some() == is_warned));
-            assert_eq!(record(&cluster).unwrap().consumer_options["max-attempts"], attempts.to_string());
+            assert!(fleet.iter().all(|(_, attached)| attached.warnings.is_none()));
+            assert_eq!(record(&cluster).unwrap().options.max_attempts, u32::from(attempts));
             assert_eq!(registered(&cluster), usize::from(FLEET));
             drop(fleet);
             sleep(SETTLED).await;
@@ -182,7 +182,7 @@ fn a_subscriber_gets_either_a_new_consumer_or_a_fixed_address() {
     simulate(seeds(2), async || {
         let (cluster, _brokers) = start().await;
         let set_addresses = async |addresses: Vec<String>| {
-            let changes = TSubscriberChanges::new(addresses, None, None, None, None);
+            let changes = TSubscriberChanges { addresses: addresses.into(), ..Default::default() };
             let args = rpc::UpdateSubscriberArgs { queue_name: "q".into(), subscriber: "s".into(), changes };
             cluster.client().call::<rpc::UpdateSubscriber>(&args).await
         };

@@ -4,6 +4,7 @@ use std::io::Write;
 
 use clap::Args;
 use hqueue::{SkippedMessages, SubscriberChanges};
+use hqueue_metadata::{OptionError, OptionSpec};
 use hqueue_protocol::generated::TSkippedMessages;
 
 use super::endpoints::{Endpoints, HEADERS_OPTION};
@@ -59,6 +60,12 @@ pub(crate) struct SetSubscriber {
     /// Messages are then delivered whatever their headers are.
     #[arg(long, conflicts_with = "matches", hide_short_help = true)]
     no_match: bool,
+    /// Hand this option back to the consumer's code, such as max-attempts.
+    ///
+    /// It gets its value in the code of the consumer that started last, or its default, and follows later deployments. Until then,
+    /// a value from this command or from add_subscriber outranks the code's. Can be repeated or comma-separated.
+    #[arg(long, value_name = "OPTION", value_delimiter = ',', value_parser = option_name)]
+    reset: Vec<String>,
     /// Print how many unfinished messages would be skipped, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -78,6 +85,10 @@ impl SetSubscriber {
         changes.topics = replacement(topics, self.all_topics || changes.topic_prefixes.is_some());
         changes.match_headers = (self.no_match || !filter.headers.is_empty()).then_some(filter.headers);
         changes.options = self.options.0;
+        if let Some(name) = self.reset.iter().find(|name| changes.options.contains_key(*name)) {
+            return Err(Failure::usage(format!("--{name} and --reset {name} exclude each other")));
+        }
+        changes.reset_options = self.reset;
         changes.options.extend(self.endpoints.headers()?);
         changes.options.extend(self.no_header.then(|| (HEADERS_OPTION.to_owned(), String::new())));
         if changes == SubscriberChanges::default() {
@@ -95,6 +106,10 @@ impl SetSubscriber {
         }
         Ok(())
     }
+}
+
+fn option_name(text: &str) -> Result<String, OptionError> {
+    OptionSpec::named(text).map(|option| option.name.to_owned())
 }
 
 fn print_preview(skipped: SkippedMessages, connection: &Connection) -> Result<(), Failure> {

@@ -35,10 +35,9 @@ impl FromArgMatches for Options {
     }
 }
 
-/// An option that is unset behaves like its first keyword.
-fn default(OptionSpec { values, .. }: &OptionSpec) -> String {
-    let set = (values.get)(&SubscriptionConfig::for_new_subscription());
-    set.as_deref().or(values.keywords.first().copied()).filter(|text| !text.is_empty()).unwrap_or("\"\"").to_owned()
+fn default(option: &OptionSpec) -> String {
+    let text = option.text(&SubscriptionConfig::for_new_subscription());
+    if text.is_empty() { "\"\"".to_owned() } else { text }
 }
 
 fn flag(option @ OptionSpec { name, value_name, help, values }: &'static OptionSpec) -> Arg {

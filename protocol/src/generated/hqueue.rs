@@ -2715,7 +2715,8 @@ pub struct TRegistration {
   /// Only these partitions. Empty: those that the operator set for the subscriber, or all.
   pub partitions: Option<Vec<i16>>,
   /// Where a new subscriber starts: an id (1700000000000:12), epoch milliseconds, RFC 3339, -10m, earliest or latest.
-  /// Absent: latest. Ignored if the subscriber has a checkpoint.
+  /// Absent: earliest for tasks, for celery and for a queue's first subscriber unless its filter has headers, and latest for any other.
+  /// Ignored if the subscriber has a checkpoint.
   pub start_position: Option<String>,
   /// Per-partition start positions, which override startPosition.
   pub partition_start_positions: Option<BTreeMap<i16, String>>,
@@ -2732,8 +2733,8 @@ pub struct TRegistration {
   /// The queueID from the reply to this consumer's previous registration. If the queue has been created again since then, a new subscriber
   /// starts at its first message, whatever the start positions say.
   pub queue_i_d: Option<String>,
-  /// The options of a new subscriber, as in TSubscriberSpec. If the subscriber exists they are only validated, and a difference from the
-  /// stored ones is a warning in the reply and in the status.
+  /// The options in the consumer's code, as in TSubscriberSpec. A process that starts also applies them to an existing subscriber, unless
+  /// an operator has set them or they loosen its order. What does not apply is a warning in the reply and in the status.
   pub options: Option<BTreeMap<String, String>>,
   /// Makes an attached consumer a worker, whose pushes last as long as its heartbeats do, up to max-run-time. The id is random, has at most
   /// 64 letters, digits and dashes, and is the same on all of the worker's streams.
@@ -2758,10 +2759,13 @@ pub struct TRegistration {
   pub slots: Option<i32>,
   /// The schedules that the worker's code declares, which may be none. Absent: the worker does not say. Requires tasks.
   pub schedules: Option<Vec<TDeclaredSchedule>>,
+  /// The process replaces one that had the same options, as a supervisor's child does. It is no deployment, so its options change no
+  /// existing subscriber. A registration with a queueID never does either.
+  pub is_replacement: Option<bool>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18, finished: F19, main_worker_i_d: F20, slots: F21, schedules: F22) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>>, F19: Into<Option<Vec<TFinishedJobs>>>, F20: Into<Option<String>>, F21: Into<Option<i32>>, F22: Into<Option<Vec<TDeclaredSchedule>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18, finished: F19, main_worker_i_d: F20, slots: F21, schedules: F22, is_replacement: F23) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>>, F19: Into<Option<Vec<TFinishedJobs>>>, F20: Into<Option<String>>, F21: Into<Option<i32>>, F22: Into<Option<Vec<TDeclaredSchedule>>>, F23: Into<Option<bool>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -2785,6 +2789,7 @@ impl TRegistration {
       main_worker_i_d: main_worker_i_d.into(),
       slots: slots.into(),
       schedules: schedules.into(),
+      is_replacement: is_replacement.into(),
     }
   }
 }
@@ -2814,6 +2819,7 @@ impl TSerializable for TRegistration {
     let mut f_20: Option<String> = None;
     let mut f_21: Option<i32> = None;
     let mut f_22: Option<Vec<TDeclaredSchedule>> = None;
+    let mut f_23: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2959,6 +2965,10 @@ impl TSerializable for TRegistration {
           i_prot.read_list_end()?;
           f_22 = Some(val);
         },
+        23 => {
+          let val = i_prot.read_bool()?;
+          f_23 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2989,6 +2999,7 @@ impl TSerializable for TRegistration {
       main_worker_i_d: f_20,
       slots: f_21,
       schedules: f_22,
+      is_replacement: f_23,
     };
     Ok(ret)
   }
@@ -3139,6 +3150,11 @@ impl TSerializable for TRegistration {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.is_replacement {
+      o_prot.write_field_begin(&TFieldIdentifier::new("isReplacement", TType::Bool, 23))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3169,6 +3185,7 @@ impl Default for TRegistration {
       main_worker_i_d: Some("".to_owned()),
       slots: Some(0),
       schedules: Some(Vec::new()),
+      is_replacement: Some(false),
     }
   }
 }
@@ -12415,16 +12432,19 @@ pub struct TSubscriberChanges {
   pub secrets: Option<Vec<String>>,
   /// Absent fields keep their values, except that new `topics` also replace the prefixes. Requires updateSubscriberFiltered.
   pub filter: Option<TFilter>,
+  /// Options that the operator no longer chooses. Each gets its value in the code of the consumer that started last, or its default.
+  pub reset_options: Option<Vec<String>>,
 }
 
 impl TSubscriberChanges {
-  pub fn new<F1, F2, F3, F4, F5>(addresses: F1, topics: F2, options: F3, secrets: F4, filter: F5) -> TSubscriberChanges where F1: Into<Option<Vec<String>>>, F2: Into<Option<Vec<Vec<u8>>>>, F3: Into<Option<BTreeMap<String, String>>>, F4: Into<Option<Vec<String>>>, F5: Into<Option<TFilter>> {
+  pub fn new<F1, F2, F3, F4, F5, F6>(addresses: F1, topics: F2, options: F3, secrets: F4, filter: F5, reset_options: F6) -> TSubscriberChanges where F1: Into<Option<Vec<String>>>, F2: Into<Option<Vec<Vec<u8>>>>, F3: Into<Option<BTreeMap<String, String>>>, F4: Into<Option<Vec<String>>>, F5: Into<Option<TFilter>>, F6: Into<Option<Vec<String>>> {
     TSubscriberChanges {
       addresses: addresses.into(),
       topics: topics.into(),
       options: options.into(),
       secrets: secrets.into(),
       filter: filter.into(),
+      reset_options: reset_options.into(),
     }
   }
 }
@@ -12437,6 +12457,7 @@ impl TSerializable for TSubscriberChanges {
     let mut f_3: Option<BTreeMap<String, String>> = None;
     let mut f_4: Option<Vec<String>> = None;
     let mut f_5: Option<TFilter> = None;
+    let mut f_6: Option<Vec<String>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -12489,6 +12510,16 @@ impl TSerializable for TSubscriberChanges {
           let val = TFilter::read_from_in_protocol(i_prot)?;
           f_5 = Some(val);
         },
+        6 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_107 = i_prot.read_string()?;
+            val.push(list_elem_107);
+          }
+          i_prot.read_list_end()?;
+          f_6 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -12502,6 +12533,7 @@ impl TSerializable for TSubscriberChanges {
       options: f_3,
       secrets: f_4,
       filter: f_5,
+      reset_options: f_6,
     };
     Ok(ret)
   }
@@ -12550,6 +12582,15 @@ impl TSerializable for TSubscriberChanges {
       fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.reset_options {
+      o_prot.write_field_begin(&TFieldIdentifier::new("resetOptions", TType::List, 6))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -12563,6 +12604,7 @@ impl Default for TSubscriberChanges {
       options: Some(BTreeMap::new()),
       secrets: Some(Vec::new()),
       filter: None,
+      reset_options: Some(Vec::new()),
     }
   }
 }
@@ -13124,8 +13166,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_108 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -13134,8 +13176,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_108);
+            let list_elem_109 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -13405,8 +13447,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_109);
+            let list_elem_110 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -13763,7 +13805,7 @@ pub trait THQueueServiceSyncClient {
   /// Extends a registration. NOT_FOUND: it has expired, subscribe again.
   fn renew(&mut self, registration_i_d: i64) -> thrift::Result<()>;
   /// Pulls messages from a partition, waiting for the first one if there is none. Create the subscriber first with addSubscriber,
-  /// without an address. WRONG_STATE: the subscriber has an endpoint, to which its messages are pushed.
+  /// without an address. WRONG_STATE: the subscriber has an endpoint, to which its messages are pushed, or topics that the fetch leaves out.
   fn fetch(&mut self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
   /// Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns. See commitFetched.
   fn commit(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, next_i_d: TMessageID) -> thrift::Result<()>;
@@ -14888,7 +14930,7 @@ pub trait HQueueServiceSyncHandler {
   /// Extends a registration. NOT_FOUND: it has expired, subscribe again.
   fn handle_renew(&self, registration_i_d: i64) -> thrift::Result<()>;
   /// Pulls messages from a partition, waiting for the first one if there is none. Create the subscriber first with addSubscriber,
-  /// without an address. WRONG_STATE: the subscriber has an endpoint, to which its messages are pushed.
+  /// without an address. WRONG_STATE: the subscriber has an endpoint, to which its messages are pushed, or topics that the fetch leaves out.
   fn handle_fetch(&self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
   /// Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns. See commitFetched.
   fn handle_commit(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, next_i_d: TMessageID) -> thrift::Result<()>;
@@ -17805,8 +17847,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_111 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18099,8 +18141,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_112 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -18356,8 +18398,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_113 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -18546,8 +18588,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = i_prot.read_bytes()?;
-            val.push(list_elem_113);
+            let list_elem_114 = i_prot.read_bytes()?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18681,8 +18723,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = i_prot.read_bytes()?;
-            val.push(list_elem_114);
+            let list_elem_115 = i_prot.read_bytes()?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18762,8 +18804,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_115);
+            let list_elem_116 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -20080,8 +20122,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_116);
+            let list_elem_117 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20439,8 +20481,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_117);
+            let list_elem_118 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_118);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -20520,8 +20562,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_118 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_118);
+            let list_elem_119 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21378,8 +21420,8 @@ impl HQueueServicePublishNamedManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_119 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_119);
+            let list_elem_120 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -21388,8 +21430,8 @@ impl HQueueServicePublishNamedManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TNaming> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_120 = TNaming::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_120);
+            let list_elem_121 = TNaming::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_121);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21478,8 +21520,8 @@ impl HQueueServicePublishNamedManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_121 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_121);
+            let list_elem_122 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_122);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21793,8 +21835,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_122 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_122);
+            let list_elem_123 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_123);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21950,8 +21992,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_123 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_123);
+            let list_elem_124 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_124);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22490,7 +22532,8 @@ pub trait THQueueAdminServiceSyncClient {
   /// Removes all messages; subscribers are kept, and ids keep increasing.
   fn truncate_queue(&mut self, queue_name: Text) -> thrift::Result<()>;
   fn add_subscriber(&mut self, queue_name: Text, spec: TSubscriberSpec) -> thrift::Result<()>;
-  /// Removes a subscriber with its checkpoints.
+  /// Removes a subscriber with its checkpoints. WRONG_STATE: it is tasks or celery, and finished jobs would run again once a worker has
+  /// recreated it. See forceDeleteSubscriber.
   fn delete_subscriber(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
   /// Changes the options of a running subscriber; omitted options keep their values. All are validated before anything is written.
   /// Calls in flight finish with the old options.
@@ -22499,7 +22542,8 @@ pub trait THQueueAdminServiceSyncClient {
   fn pause_subscriber(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
   /// Ends a pause and every wait, and retries failed messages with their attempt counts reset.
   fn resume_subscriber(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
-  /// Moves checkpoints, forward or back: the next message is the first at or after the position. No partitions: all.
+  /// Delivers the messages from the position on again. Earlier ones stay finished or waiting, unless the position is latest, which skips
+  /// them. No partitions: all.
   fn seek_subscriber(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<()>;
   /// Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
   /// within a few seconds; call continueRedrive while the result has a resumeID.
@@ -22544,7 +22588,7 @@ pub trait THQueueAdminServiceSyncClient {
   /// Creates or changes a queue and its subscribers to match that JSON, and returns the differences as JSON. An invalid definition changes
   /// nothing, and is reported there as "invalid". WRONG_STATE: messages could be lost, rejected or reordered, and confirmed is false.
   fn apply_definition(&mut self, queue_name: Text, definition: String, dry_run: bool, confirmed: bool) -> thrift::Result<String>;
-  /// Counts what seekSubscriber would replay and skip. Changes nothing.
+  /// Counts what moveSubscriber would replay, and what it would skip without keepWaiting. Changes nothing.
   fn preview_seek(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<TSeekPreview>;
   /// Lists the recent calls to a subscriber that the running brokers have made.
   fn list_attempts(&mut self, queue_name: Text, subscriber: Text, query: TAttemptQuery) -> thrift::Result<TAttempts>;
@@ -22571,7 +22615,7 @@ pub trait THQueueAdminServiceSyncClient {
   fn end_waits(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<TEndedWaits>;
   /// Ends the wait of one key in every partition, but not a pause. WRONG_STATE: the subscriber does not have key ordering.
   fn resume_key(&mut self, queue_name: Text, subscriber: Text, key: Text) -> thrift::Result<TEndedWaits>;
-  /// Like seekSubscriber, and counts what it skips. With keepWaiting, the messages before the position stay finished or waiting.
+  /// Like seekSubscriber, but skips and counts the unfinished messages before any position, unless keepWaiting is set.
   fn move_subscriber(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>, keep_waiting: bool) -> thrift::Result<TSkippedMessages>;
   /// Like updateSubscriberFiltered, and counts what the new topics and filter skip. With dryRun nothing is changed.
   fn change_subscriber(&mut self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges, dry_run: bool) -> thrift::Result<TSkippedMessages>;
@@ -22607,6 +22651,8 @@ pub trait THQueueAdminServiceSyncClient {
   /// Searches for about a second for up to `limit` jobs in one state, which is any state of TJobStatus but unknown. The selector may be empty.
   /// Dead, succeeded and skipped jobs are listed newest first, and the others oldest first. The first cursor is empty.
   fn list_jobs_by_state(&mut self, queue_name: Text, subscriber: Text, state: String, selector: TJobSelector, cursor: String, limit: i32) -> thrift::Result<TJobPage>;
+  /// Like deleteSubscriber, even if finished jobs will run again.
+  fn force_delete_subscriber(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -24334,6 +24380,33 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn force_delete_subscriber(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("forceDeleteSubscriber", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceForceDeleteSubscriberArgs { queue_name, subscriber };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("forceDeleteSubscriber", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceForceDeleteSubscriberResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -24357,7 +24430,8 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Removes all messages; subscribers are kept, and ids keep increasing.
   fn handle_truncate_queue(&self, queue_name: Text) -> thrift::Result<()>;
   fn handle_add_subscriber(&self, queue_name: Text, spec: TSubscriberSpec) -> thrift::Result<()>;
-  /// Removes a subscriber with its checkpoints.
+  /// Removes a subscriber with its checkpoints. WRONG_STATE: it is tasks or celery, and finished jobs would run again once a worker has
+  /// recreated it. See forceDeleteSubscriber.
   fn handle_delete_subscriber(&self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
   /// Changes the options of a running subscriber; omitted options keep their values. All are validated before anything is written.
   /// Calls in flight finish with the old options.
@@ -24366,7 +24440,8 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_pause_subscriber(&self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
   /// Ends a pause and every wait, and retries failed messages with their attempt counts reset.
   fn handle_resume_subscriber(&self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
-  /// Moves checkpoints, forward or back: the next message is the first at or after the position. No partitions: all.
+  /// Delivers the messages from the position on again. Earlier ones stay finished or waiting, unless the position is latest, which skips
+  /// them. No partitions: all.
   fn handle_seek_subscriber(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<()>;
   /// Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
   /// within a few seconds; call continueRedrive while the result has a resumeID.
@@ -24411,7 +24486,7 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Creates or changes a queue and its subscribers to match that JSON, and returns the differences as JSON. An invalid definition changes
   /// nothing, and is reported there as "invalid". WRONG_STATE: messages could be lost, rejected or reordered, and confirmed is false.
   fn handle_apply_definition(&self, queue_name: Text, definition: String, dry_run: bool, confirmed: bool) -> thrift::Result<String>;
-  /// Counts what seekSubscriber would replay and skip. Changes nothing.
+  /// Counts what moveSubscriber would replay, and what it would skip without keepWaiting. Changes nothing.
   fn handle_preview_seek(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<TSeekPreview>;
   /// Lists the recent calls to a subscriber that the running brokers have made.
   fn handle_list_attempts(&self, queue_name: Text, subscriber: Text, query: TAttemptQuery) -> thrift::Result<TAttempts>;
@@ -24438,7 +24513,7 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_end_waits(&self, queue_name: Text, subscriber: Text) -> thrift::Result<TEndedWaits>;
   /// Ends the wait of one key in every partition, but not a pause. WRONG_STATE: the subscriber does not have key ordering.
   fn handle_resume_key(&self, queue_name: Text, subscriber: Text, key: Text) -> thrift::Result<TEndedWaits>;
-  /// Like seekSubscriber, and counts what it skips. With keepWaiting, the messages before the position stay finished or waiting.
+  /// Like seekSubscriber, but skips and counts the unfinished messages before any position, unless keepWaiting is set.
   fn handle_move_subscriber(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>, keep_waiting: bool) -> thrift::Result<TSkippedMessages>;
   /// Like updateSubscriberFiltered, and counts what the new topics and filter skip. With dryRun nothing is changed.
   fn handle_change_subscriber(&self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges, dry_run: bool) -> thrift::Result<TSkippedMessages>;
@@ -24474,6 +24549,8 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Searches for about a second for up to `limit` jobs in one state, which is any state of TJobStatus but unknown. The selector may be empty.
   /// Dead, succeeded and skipped jobs are listed newest first, and the others oldest first. The first cursor is empty.
   fn handle_list_jobs_by_state(&self, queue_name: Text, subscriber: Text, state: String, selector: TJobSelector, cursor: String, limit: i32) -> thrift::Result<TJobPage>;
+  /// Like deleteSubscriber, even if finished jobs will run again.
+  fn handle_force_delete_subscriber(&self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -24674,6 +24751,9 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_list_jobs_by_state(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_list_jobs_by_state(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_force_delete_subscriber(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_force_delete_subscriber(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -28460,6 +28540,66 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_force_delete_subscriber<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceForceDeleteSubscriberArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_force_delete_subscriber(args.queue_name, args.subscriber) {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("forceDeleteSubscriber", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceForceDeleteSubscriberResult { error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceForceDeleteSubscriberResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("forceDeleteSubscriber", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("forceDeleteSubscriber", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("forceDeleteSubscriber", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("forceDeleteSubscriber", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -28655,6 +28795,9 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "listJobsByState" => {
         self.process_list_jobs_by_state(message_ident.sequence_number, i_prot, o_prot)
       },
+      "forceDeleteSubscriber" => {
+        self.process_force_delete_subscriber(message_ident.sequence_number, i_prot, o_prot)
+      },
       method => {
         Err(
           thrift::Error::Application(
@@ -28760,8 +28903,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_124 = i_prot.read_string()?;
-            val.push(list_elem_124);
+            let list_elem_125 = i_prot.read_string()?;
+            val.push(list_elem_125);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28895,8 +29038,8 @@ impl HQueueAdminServiceDeclareQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_125 = i_prot.read_string()?;
-            val.push(list_elem_125);
+            let list_elem_126 = i_prot.read_string()?;
+            val.push(list_elem_126);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29018,8 +29161,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_126 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_126);
+            let list_elem_127 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_127);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29870,9 +30013,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_127 = i_prot.read_string()?;
-            let map_val_128 = i_prot.read_string()?;
-            val.insert(map_key_127, map_val_128);
+            let map_key_128 = i_prot.read_string()?;
+            let map_val_129 = i_prot.read_string()?;
+            val.insert(map_key_128, map_val_129);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -30244,8 +30387,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_129 = i_prot.read_i16()?;
-            val.push(list_elem_129);
+            let list_elem_130 = i_prot.read_i16()?;
+            val.push(list_elem_130);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -30385,8 +30528,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_130 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_130);
+            let list_elem_131 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_131);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -30542,8 +30685,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_131 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_131);
+            let list_elem_132 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_132);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -30911,8 +31054,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_132 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_132);
+            let list_elem_133 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_133);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31774,8 +31917,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_133 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_133);
+            let list_elem_134 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_134);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31897,8 +32040,8 @@ impl HQueueAdminServiceForgetOutboxesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_134 = i_prot.read_string()?;
-            val.push(list_elem_134);
+            let list_elem_135 = i_prot.read_string()?;
+            val.push(list_elem_135);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -32258,8 +32401,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_135 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_135);
+            let list_elem_136 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_136);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -32519,8 +32662,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_136 = i_prot.read_string()?;
-            val.push(list_elem_136);
+            let list_elem_137 = i_prot.read_string()?;
+            val.push(list_elem_137);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -33140,8 +33283,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_137 = i_prot.read_i16()?;
-            val.push(list_elem_137);
+            let list_elem_138 = i_prot.read_i16()?;
+            val.push(list_elem_138);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -33609,8 +33752,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_138 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_138);
+            let list_elem_139 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_139);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -33944,8 +34087,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_139 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_139);
+            let list_elem_140 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_140);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -34030,8 +34173,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_140 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_140);
+            let list_elem_141 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_141);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -34969,8 +35112,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_141 = i_prot.read_i16()?;
-            val.push(list_elem_141);
+            let list_elem_142 = i_prot.read_i16()?;
+            val.push(list_elem_142);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -35298,8 +35441,8 @@ impl HQueueAdminServicePauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_142 = i_prot.read_bytes()?;
-            val.push(list_elem_142);
+            let list_elem_143 = i_prot.read_bytes()?;
+            val.push(list_elem_143);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -35434,8 +35577,8 @@ impl HQueueAdminServiceUnpauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_143 = i_prot.read_bytes()?;
-            val.push(list_elem_143);
+            let list_elem_144 = i_prot.read_bytes()?;
+            val.push(list_elem_144);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -37464,6 +37607,121 @@ impl HQueueAdminServiceListJobsByStateResult {
       fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceForceDeleteSubscriberArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceForceDeleteSubscriberArgs {
+  queue_name: Text,
+  subscriber: Text,
+}
+
+impl HQueueAdminServiceForceDeleteSubscriberArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceForceDeleteSubscriberArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceForceDeleteSubscriberArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceForceDeleteSubscriberArgs.subscriber", &f_2)?;
+    let ret = HQueueAdminServiceForceDeleteSubscriberArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("forceDeleteSubscriber_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceForceDeleteSubscriberResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceForceDeleteSubscriberResult {
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceForceDeleteSubscriberResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else {
+      Ok(())
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceForceDeleteSubscriberResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceForceDeleteSubscriberResult {
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceForceDeleteSubscriberResult");
+    o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.error {
       o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
       fld_var.write_to_out_protocol(o_prot)?;
@@ -39796,8 +40054,8 @@ impl HQueueBrokerServiceAddDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_144 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_144);
+            let list_elem_145 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_145);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -40013,8 +40271,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_145 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_145);
+            let list_elem_146 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_146);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -40098,8 +40356,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_146 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_146);
+            let list_elem_147 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_147);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

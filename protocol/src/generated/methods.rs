@@ -103,6 +103,7 @@ methods! {
     CancelJobs = "cancelJobs" CancelJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector, 4: cursor: String, 5: dry_run: bool) -> TChangedJobs;
     RetryJobs = "retryJobs" RetryJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: selector: TJobSelector, 4: cursor: String, 5: dry_run: bool) -> TChangedJobs;
     ListJobsByState = "listJobsByState" ListJobsByStateArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: state: String, 4: selector: TJobSelector, 5: cursor: String, 6: limit: i32) -> TJobPage;
+    ForceDeleteSubscriber = "forceDeleteSubscriber" ForceDeleteSubscriberArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>) -> ();
     AddDeadLetter = "addDeadLetter" AddDeadLetterArgs(1: queue_name: Vec<u8>, 2: letter: TMessage) -> ();
     AddDeadLetters = "addDeadLetters" AddDeadLettersArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: letters: Vec<TMessage>) -> ();
     FindDeadLetters = "findDeadLetters" FindDeadLettersArgs(1: queue_name: Vec<u8>, 2: partition: i16, 3: id: TMessageID) -> Vec<TKeptLetter>;

@@ -157,6 +157,7 @@ export const REGISTRATION_FINISHED = 19;
 export const REGISTRATION_MAIN_WORKER_ID = 20;
 export const REGISTRATION_SLOTS = 21;
 export const REGISTRATION_SCHEDULES = 22;
+export const REGISTRATION_IS_REPLACEMENT = 23;
 
 // TRegistered
 export const REGISTERED_REGISTRATION_ID = 1;
@@ -660,6 +661,7 @@ export const SUBSCRIBER_CHANGES_TOPICS = 2;
 export const SUBSCRIBER_CHANGES_OPTIONS = 3;
 export const SUBSCRIBER_CHANGES_SECRETS = 4;
 export const SUBSCRIBER_CHANGES_FILTER = 5;
+export const SUBSCRIBER_CHANGES_RESET_OPTIONS = 6;
 
 // TSeekPreview
 export const SEEK_PREVIEW_REPLAYED = 1;
@@ -1125,6 +1127,10 @@ export const LIST_JOBS_BY_STATE_ARGS_STATE = 3;
 export const LIST_JOBS_BY_STATE_ARGS_SELECTOR = 4;
 export const LIST_JOBS_BY_STATE_ARGS_CURSOR = 5;
 export const LIST_JOBS_BY_STATE_ARGS_LIMIT = 6;
+
+// The arguments of forceDeleteSubscriber
+export const FORCE_DELETE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
+export const FORCE_DELETE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
 
 // The arguments of addDeadLetter
 export const ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;

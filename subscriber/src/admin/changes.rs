@@ -56,6 +56,9 @@ pub struct SubscriberChanges {
     pub secrets: Option<Vec<String>>,
     /// As in [`SubscriberSpec`](super::SubscriberSpec). Options that are not named keep their values.
     pub options: BTreeMap<String, String>,
+    /// Options that the operator no longer chooses. Each gets its value in the code of the consumer that started last, or its
+    /// default, and follows later deployments.
+    pub reset_options: Vec<String>,
 }
 
 impl SubscriberChanges {
@@ -64,6 +67,7 @@ impl SubscriberChanges {
             addresses: self.addresses.clone(),
             topics: self.topics.as_ref().map(|topics| topics.iter().map(|topic| topic.to_vec()).collect()),
             options: Some(self.options.clone()),
+            reset_options: (!self.reset_options.is_empty()).then(|| self.reset_options.clone()),
             secrets: self.secrets.clone(),
             filter: (self.topic_prefixes.is_some() || self.match_headers.is_some()).then(|| TFilter {
                 topic_prefixes: self.topic_prefixes.as_ref().map(|all| all.iter().map(|prefix| prefix.to_vec()).collect()),
@@ -82,6 +86,7 @@ impl fmt::Debug for SubscriberChanges {
             .field("topic_prefixes", &self.topic_prefixes)
             .field("match_headers", &self.match_headers)
             .field("options", &self.options.keys())
+            .field("reset_options", &self.reset_options)
             .finish_non_exhaustive()
     }
 }

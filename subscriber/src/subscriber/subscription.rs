@@ -81,6 +81,7 @@ impl Subscription {
             main_worker_i_d: None,
             slots: None,
             schedules: None,
+            is_replacement: None,
         }
     }
 }

@@ -76,13 +76,13 @@ pub(super) fn new_subscriber(spec: &TSubscriberSpec) -> String {
     let TSubscriberSpec { name: _, from_consumer: _, addresses, topics, partitions, start_position, options, secrets, filter } =
         spec.clone();
     join([
-        Some(subscriber_changes(&TSubscriberChanges { addresses, topics, options, secrets, filter })),
+        Some(subscriber_changes(&TSubscriberChanges { addresses, topics, options, secrets, filter, reset_options: None })),
         start_position.map(|from| format!("from={}", position(&from, &partitions.unwrap_or_default()))),
     ])
 }
 
 pub(super) fn subscriber_changes(changes: &TSubscriberChanges) -> String {
-    let TSubscriberChanges { addresses, topics, options, secrets, filter } = changes;
+    let TSubscriberChanges { addresses, topics, options, secrets, filter, reset_options } = changes;
     join([
         addresses.as_ref().map(|addresses| if addresses.is_empty() { "addresses=none".to_owned() } else { hosts(addresses) }),
         topics.as_ref().map(|all| if all.is_empty() { "topics=all".to_owned() } else { topic_list(all) }),
@@ -91,6 +91,7 @@ pub(super) fn subscriber_changes(changes: &TSubscriberChanges) -> String {
         filter.as_ref().and_then(|filter| Some(format!("match=[{}]", list(filter.headers.as_ref()?.keys())))),
         secrets.as_ref().map(|secrets| format!("secrets={}", hidden(secrets.is_empty()))),
         options.as_ref().map(option_values),
+        reset_options.as_ref().filter(|names| !names.is_empty()).map(|names| format!("reset=[{}]", list(names.iter()))),
     ])
 }
 

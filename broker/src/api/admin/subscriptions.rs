@@ -86,9 +86,11 @@ impl SubscriptionAdmin {
             return Err(already_exists(&queue, &name));
         }
         self.endpoints.prepare(queue.name.as_str(), &name, &mut record, spec.addresses, spec.secrets, headers).await?;
-        if spec.from_consumer != Some(true) {
+        let is_from_operator = spec.from_consumer != Some(true);
+        if is_from_operator {
             record.mark_chosen_by_operator();
         }
+        record.mark_added_by_command(options.keys().map(String::as_str).filter(|_| is_from_operator), &defaults);
         let added = async {
             let default_start = self.positions.default_start(&queue, &name, &record).await?;
             self.positions.create_subscriber(&queue, &name, &record, |_| from.unwrap_or(default_start)).await
@@ -136,7 +138,7 @@ impl SubscriptionAdmin {
 
     /// Changes the named options.
     pub async fn set_options(&self, context: RequestContext, args: rpc::SetSubscriberArgs) -> Result<(), Refusal> {
-        let changes = TSubscriberChanges::new(None, None, args.options, None, None);
+        let changes = TSubscriberChanges { options: Some(args.options), ..TSubscriberChanges::default() };
         self.update(context, rpc::UpdateSubscriberArgs { queue_name: args.queue_name, subscriber: args.subscriber, changes })
             .await
     }
@@ -150,11 +152,12 @@ impl SubscriptionAdmin {
     pub async fn change(&self, context: RequestContext, args: rpc::ChangeSubscriberArgs) -> Result<TSkippedMessages, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let name = &*String::from_utf8_lossy(&args.subscriber);
-        let TSubscriberChanges { addresses, topics, options, secrets, filter } = args.changes;
+        let TSubscriberChanges { addresses, topics, options, secrets, filter, reset_options } = args.changes;
+        let reset = reset_options.unwrap_or_default();
         let mut options = options.unwrap_or_default();
         let headers = take_headers(&mut options)?;
         let only_options = addresses.is_none() && topics.is_none() && filter.is_none() && secrets.is_none() && headers.is_none();
-        if only_options && options.is_empty() {
+        if only_options && options.is_empty() && reset.is_empty() {
             return Err(Refusal::invalid(format!("no option was given; the options are {}", OPTION_NAMES.join(", "))));
         }
         limit::check_filter(topics.as_deref())?;
@@ -178,7 +181,8 @@ impl SubscriptionAdmin {
         let old = next.clone();
         next.topics = topics.clone().unwrap_or(next.topics);
         next.options.filter = filter;
-        next.options.apply(&options).map_err(unchanged)?;
+        let defaults = default_options(queue.name.dead_letter_of().is_some(), name, &old.addresses);
+        next.change_options(&options, &reset, &defaults).map_err(unchanged)?;
         self.records.check_options(context, &queue, &old.options, &next.options).await?;
         let added = addresses.as_ref().map_or(0, Vec::len).saturating_sub(next.addresses.len());
         let _memory = (added > 0).then(|| self.positions.admit(&queue, name, &[], added)).transpose()?;
@@ -203,7 +207,7 @@ impl SubscriptionAdmin {
             if next.options.notify_queue().is_none() {
                 record.notifications = Notifications::default();
             }
-            record.options.apply(&options).map_err(unchanged)
+            record.change_options(&options, &reset, &defaults).map_err(unchanged)
         };
         let updated = self.records.update(&queue, name, change).await;
         let mut applied = Ok(());
@@ -219,7 +223,7 @@ impl SubscriptionAdmin {
                 // A broker with the old topics would skip a message that is put after we report success.
                 applied = local.and(self.broker.router.broadcast_all::<rpc::UpdateSubscriber>(&args, UPDATE_TIMEOUT).await);
             }
-            tracing::info!(queue = %queue.name, subscriber = name, ?options, ?addresses, "subscriber settings changed");
+            tracing::info!(queue = %queue.name, subscriber = name, ?options, ?reset, ?addresses, "subscriber settings changed");
         }
         self.endpoints.prune(queue.name.as_str(), name).await;
         updated?;

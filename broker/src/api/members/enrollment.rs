@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hqueue_metadata::{Ordering, SubscriberRecord, SubscriptionConfig, check_topics};
+use hqueue_metadata::{OptionError, Ordering, SubscriberRecord, SubscriptionConfig, check_topics};
 use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::position::Position;
+use hqueue_protocol::text::is_keyword;
 
 use super::options;
 use crate::api::RequestContext;
@@ -35,6 +36,8 @@ pub struct Wanted {
     pub name: String,
     pub record: SubscriberRecord,
     options: BTreeMap<String, String>,
+    /// The process is starting, and replaces no other. Only then do its options change an existing subscriber.
+    is_deployment: bool,
     /// The process has been registered before.
     pub is_returning: bool,
     /// The process has named no topics, so it gets those of the operator.
@@ -73,6 +76,7 @@ impl Wanted {
             name,
             record,
             options: request.options.unwrap_or_default(),
+            is_deployment: !is_returning && request.is_replacement != Some(true),
             is_returning,
             inherits_topics,
             runs_tasks,
@@ -110,11 +114,23 @@ impl Wanted {
             && queue.partitions_or_all(&self.record.partitions).iter().all(|partition| stored.reads(*partition))
     }
 
+    fn options_in_code(&self, queue: &Queue, stored: &SubscriberRecord) -> Result<BTreeMap<String, String>, OptionError> {
+        options::normalize(&self.options, &stored.options, &defaults(queue, &self.name))
+    }
+
+    fn store_options(&self, queue: &Queue, record: &mut SubscriberRecord) {
+        if !self.is_deployment {
+            record.keep_options();
+        } else if let Ok(in_code) = self.options_in_code(queue, record) {
+            record.deploy_options(&in_code, &defaults(queue, &self.name));
+        }
+    }
+
     /// Whether registering the process would leave the record as it is.
     fn changes_nothing(&self, queue: &Queue, stored: &SubscriberRecord) -> bool {
         let mut next = stored.clone();
         next.set_consumer_topics(&self.record.topics);
-        next.consumer_options = options::normalize(&self.options, &stored.options).unwrap_or_default();
+        self.store_options(queue, &mut next);
         // A new process turns a list of all partitions into none, so that the subscriber reads added ones too.
         let lists_all = stored.partitions.iter().copied().eq(0..queue.partitions());
         next == *stored && self.fits(queue, stored) && (self.is_returning || !lists_all)
@@ -209,7 +225,7 @@ impl Enrollment {
         Ok(found.stored.is_none_or(|earlier| earlier.created == stored.created) && wanted.fits(queue, &stored))
     }
 
-    /// Creates the subscriber, or adds the wanted partitions to it and stores the wanted topics.
+    /// Creates the subscriber, or adds the wanted partitions to it and stores the wanted topics and options.
     pub async fn enroll(
         &self,
         context: RequestContext,
@@ -218,7 +234,7 @@ impl Enrollment {
         wanted: &Wanted,
     ) -> Result<Enrolled, Refusal> {
         match &found.stored {
-            Some(stored) => self.join(queue, stored, wanted, found.lock.is_some()).await,
+            Some(stored) => self.join(context, queue, stored, wanted, found.lock.is_some()).await,
             None => self.create(context, queue, wanted).await,
         }
     }
@@ -229,11 +245,13 @@ impl Enrollment {
             record.options.set("give-up-after", "ttl").map_err(Refusal::failed)?;
         }
         record.options.apply(&wanted.options).map_err(Refusal::invalid)?;
-        record.consumer_options = record.options.texts_of(wanted.options.keys().map(String::as_str));
-        self.records.check_options(context, queue, &SubscriptionConfig::for_new_subscription(), &record.options).await?;
-        if wanted.runs_tasks && record.options.ordering == Ordering::Key && !record.consumer_options.contains_key("keyless") {
+        let defaults = defaults(queue, &wanted.name);
+        self.records.check_options(context, queue, &defaults, &record.options).await?;
+        let in_code = || wanted.options.keys().map(String::as_str);
+        if wanted.runs_tasks && record.options.ordering == Ordering::Key && !in_code().any(|name| is_keyword(name, "keyless")) {
             record.options.set("keyless", "parallel").map_err(Refusal::failed)?;
         }
+        record.mark_added_by_process(in_code(), &defaults);
         let default_start = self.positions.default_start(queue, &wanted.name, &record).await?;
         let start_of = |partition| wanted.start_of(partition).unwrap_or(default_start);
         let _memory = self.positions.create_subscriber(queue, &wanted.name, &record, start_of).await?;
@@ -242,6 +260,7 @@ impl Enrollment {
 
     async fn join(
         &self,
+        context: RequestContext,
         queue: &Queue,
         stored: &SubscriberRecord,
         wanted: &Wanted,
@@ -255,7 +274,7 @@ impl Enrollment {
             );
             return Err(Refusal::new(TErrorCode::EXISTS, message));
         }
-        let (consumer_options, invalid) = match options::normalize(&wanted.options, &stored.options) {
+        let (in_code, invalid) = match wanted.options_in_code(queue, stored) {
             Ok(options) => (options, None),
             // A change of the stored options can make a running process's options invalid, which must not stop it when it reconnects.
             Err(error) if wanted.is_returning => {
@@ -270,14 +289,15 @@ impl Enrollment {
         };
         let passed = widening::warning(queue, &self.router, name, stored, &wanted.record.topics).await;
         let options = if is_locked {
-            self.extend(queue, stored, wanted, &consumer_options, warning.as_deref()).await?
+            self.extend(context, queue, stored, wanted, warning.as_deref()).await?
         } else {
             stored.options.clone()
         };
         if let Some(warning) = &warning {
             tracing::warn!(queue = %queue.name, subscriber = name, "{warning}");
         }
-        let unapplied = unapplied_options(queue.name.as_str(), name, &consumer_options, &options);
+        // Any other process may be older than the options, and its advice would undo a deployment.
+        let unapplied = unapplied_options(queue.name.as_str(), name, &in_code, &options).filter(|_| wanted.is_deployment);
         let warnings: Vec<String> = [warning, passed, invalid, unapplied].into_iter().flatten().collect();
         Ok(Enrolled { options, warnings: (!warnings.is_empty()).then_some(warnings) })
     }
@@ -285,13 +305,16 @@ impl Enrollment {
     /// Stores what the process adds to the subscriber, and returns the options that are in effect.
     async fn extend(
         &self,
+        context: RequestContext,
         queue: &Queue,
         stored: &SubscriberRecord,
         wanted: &Wanted,
-        consumer_options: &BTreeMap<String, String>,
         warning: Option<&str>,
     ) -> Result<SubscriptionConfig, Refusal> {
         let name = &wanted.name;
+        let mut next = stored.clone();
+        wanted.store_options(queue, &mut next);
+        self.records.check_options(context, queue, &stored.options, &next.options).await?;
         let mut added = queue.partitions_or_all(&wanted.record.partitions);
         added.retain(|p| !stored.reads(*p));
         // A stored subscriber is always served, even if it is not running yet.
@@ -307,12 +330,18 @@ impl Enrollment {
             let reads_all = all.iter().copied().eq(0..queue.partitions());
             record.partitions = if reads_all { Vec::new() } else { all.iter().copied().collect() };
             record.set_consumer_topics(&wanted.record.topics);
-            record.consumer_options.clone_from(consumer_options);
+            wanted.store_options(queue, record);
             if let Some(warning) = warning {
                 record.set_warning(warning.to_owned(), shown_until().0);
             }
             Ok(())
         };
-        Ok(self.records.update(queue, name, extend).await?.options)
+        let options = self.records.update(queue, name, extend).await?.options;
+        let former = stored.options.texts();
+        let changed: BTreeMap<_, _> = options.texts().into_iter().filter(|(name, text)| former.get(name) != Some(text)).collect();
+        if !changed.is_empty() {
+            tracing::info!(queue = %queue.name, subscriber = name, options = ?changed, "a consumer's code has changed options");
+        }
+        Ok(options)
     }
 }

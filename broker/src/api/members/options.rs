@@ -1,4 +1,4 @@
-//! The options that a consumer's code names. They create a subscriber, and are only compared with those of an existing one.
+//! The options that a consumer's code names.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,10 @@ use hqueue_metadata::{OptionError, SubscriptionConfig};
 pub(super) fn normalize(
     named: &BTreeMap<String, String>,
     stored: &SubscriptionConfig,
+    defaults: &SubscriptionConfig,
 ) -> Result<BTreeMap<String, String>, OptionError> {
     let apply_to = |mut options: SubscriptionConfig| options.apply(named).map(|()| options);
     // One option may need another that only the operator has set, and an operator's change must not lock the consumer out.
-    let options = apply_to(stored.clone()).or_else(|_| apply_to(SubscriptionConfig::for_new_subscription()))?;
+    let options = apply_to(stored.clone()).or_else(|_| apply_to(defaults.clone()))?;
     Ok(options.texts_of(named.keys().map(String::as_str)))
 }

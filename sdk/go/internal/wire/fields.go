@@ -193,6 +193,7 @@ const (
 	RegistrationMainWorkerID            = 20
 	RegistrationSlots                   = 21
 	RegistrationSchedules               = 22
+	RegistrationIsReplacement           = 23
 )
 
 // TRegistered
@@ -799,11 +800,12 @@ const (
 
 // TSubscriberChanges
 const (
-	SubscriberChangesAddresses = 1
-	SubscriberChangesTopics    = 2
-	SubscriberChangesOptions   = 3
-	SubscriberChangesSecrets   = 4
-	SubscriberChangesFilter    = 5
+	SubscriberChangesAddresses    = 1
+	SubscriberChangesTopics       = 2
+	SubscriberChangesOptions      = 3
+	SubscriberChangesSecrets      = 4
+	SubscriberChangesFilter       = 5
+	SubscriberChangesResetOptions = 6
 )
 
 // TSeekPreview
@@ -1465,6 +1467,12 @@ const (
 	ListJobsByStateArgsSelector   = 4
 	ListJobsByStateArgsCursor     = 5
 	ListJobsByStateArgsLimit      = 6
+)
+
+// The arguments of forceDeleteSubscriber
+const (
+	ForceDeleteSubscriberArgsQueueName  = 1
+	ForceDeleteSubscriberArgsSubscriber = 2
 )
 
 // The arguments of addDeadLetter

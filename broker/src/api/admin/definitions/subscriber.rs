@@ -259,11 +259,12 @@ impl SubscriberPlan {
             topics: has_new_topics.then(|| self.new.record.topics.clone()),
             secrets: self.signing.clone().filter(|_| differs("secrets")),
             options: Some(options),
+            reset_options: None,
         }
     }
 
     pub(super) fn spec(&self, name: &str) -> TSubscriberSpec {
-        let TSubscriberChanges { addresses, topics, options, secrets, filter } = self.changes();
+        let TSubscriberChanges { addresses, topics, options, secrets, filter, .. } = self.changes();
         TSubscriberSpec {
             name: Some(name.into()),
             partitions: Some(self.new.record.partitions.clone()),

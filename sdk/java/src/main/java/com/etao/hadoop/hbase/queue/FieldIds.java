@@ -161,6 +161,7 @@ final class FieldIds {
   static final int REGISTRATION_MAIN_WORKER_ID = 20;
   static final int REGISTRATION_SLOTS = 21;
   static final int REGISTRATION_SCHEDULES = 22;
+  static final int REGISTRATION_IS_REPLACEMENT = 23;
 
   // TRegistered
   static final int REGISTERED_REGISTRATION_ID = 1;
@@ -664,6 +665,7 @@ final class FieldIds {
   static final int SUBSCRIBER_CHANGES_OPTIONS = 3;
   static final int SUBSCRIBER_CHANGES_SECRETS = 4;
   static final int SUBSCRIBER_CHANGES_FILTER = 5;
+  static final int SUBSCRIBER_CHANGES_RESET_OPTIONS = 6;
 
   // TSeekPreview
   static final int SEEK_PREVIEW_REPLAYED = 1;
@@ -1129,6 +1131,10 @@ final class FieldIds {
   static final int LIST_JOBS_BY_STATE_ARGS_SELECTOR = 4;
   static final int LIST_JOBS_BY_STATE_ARGS_CURSOR = 5;
   static final int LIST_JOBS_BY_STATE_ARGS_LIMIT = 6;
+
+  // The arguments of forceDeleteSubscriber
+  static final int FORCE_DELETE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
+  static final int FORCE_DELETE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
 
   // The arguments of addDeadLetter
   static final int ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;
