@@ -1563,7 +1563,10 @@ service HQueueAdminService {
   void pauseSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
   /** Ends a pause and every wait, and retries failed messages with their attempt counts reset. */
   void resumeSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
-  /** Moves checkpoints, forward or back: the next message is the first at or after the position. No partitions: all. */
+  /**
+   * Delivers the messages from the position on again. Earlier ones stay finished or waiting, unless the position is latest, which skips
+   * them. No partitions: all.
+   */
   void seekSubscriber(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
   /**
    * Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
@@ -1618,7 +1621,7 @@ service HQueueAdminService {
    * nothing, and is reported there as "invalid". WRONG_STATE: messages could be lost, rejected or reordered, and confirmed is false.
    */
   string applyDefinition(1: Text queueName, 2: string definition, 3: bool dryRun, 4: bool confirmed) throws (1: HQueueError error),
-  /** Counts what seekSubscriber would replay and skip. Changes nothing. */
+  /** Counts what moveSubscriber would replay, and what it would skip without keepWaiting. Changes nothing. */
   TSeekPreview previewSeek(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
   /** Lists the recent calls to a subscriber that the running brokers have made. */
   TAttempts listAttempts(1: Text queueName, 2: Text subscriber, 3: TAttemptQuery query) throws (1: HQueueError error),
@@ -1653,7 +1656,7 @@ service HQueueAdminService {
   TEndedWaits endWaits(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
   /** Ends the wait of one key in every partition, but not a pause. WRONG_STATE: the subscriber does not have key ordering. */
   TEndedWaits resumeKey(1: Text queueName, 2: Text subscriber, 3: Text key) throws (1: HQueueError error),
-  /** Like seekSubscriber, and counts what it skips. With keepWaiting, the messages before the position stay finished or waiting. */
+  /** Like seekSubscriber, but skips and counts the unfinished messages before any position, unless keepWaiting is set. */
   TSkippedMessages moveSubscriber(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions, 5: bool keepWaiting)
       throws (1: HQueueError error),
   /** Like updateSubscriberFiltered, and counts what the new topics and filter skip. With dryRun nothing is changed. */

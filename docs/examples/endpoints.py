@@ -80,8 +80,8 @@ def attempts(name: str, only_unsuccessful: bool = False) -> list[dict[str, Any]]
     return list(call("GET", f"events/subscribers/{name}/attempts?limit=50{outcomes}")["attempts"])
 
 def replay_last_hour(name: str) -> None:
-    """Without `keep_waiting`, the seek would skip older events that are still undelivered."""
-    call("POST", f"events/subscribers/{name}/seek", {"position": "-1h", "keep_waiting": True})
+    """Older events that are still undelivered keep waiting."""
+    call("POST", f"events/subscribers/{name}/seek", {"position": "-1h"})
 
 def sign_with(name: str, signing_secrets: list[str]) -> None:
     call("PATCH", f"events/subscribers/{name}", {"secrets": signing_secrets})

@@ -39,6 +39,14 @@ pub enum Position {
 }
 
 impl Position {
+    /// Whether a seek to this position keeps the unfinished messages before it, unless it is told otherwise.
+    ///
+    /// A seek to a time or an id is a replay, which must not lose older work. A seek to `latest` has no purpose but to skip.
+    #[must_use]
+    pub const fn keeps_waiting(self) -> bool {
+        !matches!(self, Self::Latest)
+    }
+
     /// Converts the position to an id. `now_ms` is the current time in milliseconds since 1970 UTC, and `last` is the partition's
     /// last id, if it has ever had a message. Times before 1970 resolve to [`MessageId::MIN`].
     #[must_use]

@@ -59,7 +59,7 @@ consoleTest("a seek does what its preview says", async ({ t, broker, ui }) => {
 
   await ui.click("Seek");
   await ui.attempt("Preview", { Position: "earliest" }, "replays 3 messages and skips 0 messages");
-  await ui.attempt("Preview", { Position: ids[4], Partitions: "0" }, "replays 0 messages and skips 4 messages");
+  await ui.attempt("Preview", { Position: ids[4], Partitions: "0", "Earlier unfinished messages": "discard" }, "replays 0 messages and skips 4 messages");
   await ui.submit("Seek");
   await ui.seesStat("Lag", "1");
   await ui.click("Unpause");
@@ -67,13 +67,13 @@ consoleTest("a seek does what its preview says", async ({ t, broker, ui }) => {
   assert.deepEqual(webhook.accepted, [...numbered("old", 3), "new04"]);
 });
 
-consoleTest("a seek can keep unfinished messages, and a filter asks before it skips them", async ({ broker, ui }) => {
+consoleTest("a seek keeps unfinished messages, and a filter asks before it skips them", async ({ broker, ui }) => {
   await broker.createQueue("q");
   await broker.subscribe("q", "s");
-  await broker.publish("q", numbered("job", 3));
+  const { ids } = await broker.publish("q", numbered("job", 3));
   await ui.open("/queues/q/subscribers/s");
   await ui.click("Seek");
-  await ui.attempt("Preview", { Position: "latest", "Earlier unfinished messages": "keep" }, "skips 0 messages");
+  await ui.attempt("Preview", { Position: ids[2], Partitions: "0" }, "skips 0 messages");
   await ui.submit("Seek");
   await ui.click("Edit");
   await ui.attempt("Save", { Topics: "typo" }, "skips 3 unfinished messages");

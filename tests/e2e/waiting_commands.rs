@@ -21,6 +21,31 @@ fn a_replay_and_a_pause_leave_waits_for_resume_to_end() {
 }
 
 #[test]
+fn a_seek_to_a_message_keeps_the_earlier_ones_through_every_interface_unless_it_is_told_not_to() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    run(&broker, "add_subscriber q s").text();
+    let ids: Vec<_> =
+        (0..3).map(|_| run(&broker, "put q --topic t v").text().split_whitespace().last().unwrap().to_owned()).collect();
+    let lag = || broker.subscription("q", "s").0.lag_messages.unwrap();
+    let (http, seek) = (Http::new(&broker), format!("{SUBSCRIBER}/seek"));
+    run(&broker, &format!("seek q s {}", ids[2])).text();
+    run(&broker, &format!("seek q s {} --keep-waiting", ids[2])).text();
+    broker.admin().seek_subscriber("q".into(), "s".into(), ids[2].clone(), Vec::new()).unwrap();
+    assert_eq!(http.get(&format!("{seek}?position={}", ids[2]))["skipped"], 0);
+    http.post(&seek, json!({"position": ids[2]}));
+    assert_eq!(lag(), 3);
+
+    assert!(run(&broker, &format!("seek q s {} --discard-waiting", ids[1])).err.contains("skipped 1 unfinished message"));
+    assert_eq!(lag(), 2);
+    assert_eq!(http.get(&format!("{seek}?position={}&keep_waiting=false", ids[2]))["skipped"], 1);
+    http.post(&seek, json!({"position": ids[2], "keep_waiting": false}));
+    assert_eq!(lag(), 1);
+    broker.admin().seek_subscriber("q".into(), "s".into(), "latest".to_owned(), Vec::new()).unwrap();
+    assert_eq!(lag(), 0);
+}
+
+#[test]
 fn a_seek_counts_what_it_skips_durably() {
     let mut broker = Broker::start();
     let deferred = Deferred::begin(&broker);

@@ -87,7 +87,7 @@ impl Deferred {
     pub fn check_replay(&self, broker: &Broker) {
         let recent = ["0", "1"].map(|partition| {
             let receipt = run(broker, &format!("put q --topic t --partition {partition} recent"));
-            format!("seek q s {} --partition {partition} --keep-waiting", receipt.text().split_whitespace().last().unwrap())
+            format!("seek q s {} --partition {partition}", receipt.text().split_whitespace().last().unwrap())
         });
         self.settle(broker, 19, 12);
         for seek in recent {

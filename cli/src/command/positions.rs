@@ -118,7 +118,7 @@ impl Positions {
             let mut moves: Vec<_> = partition.cursors.iter().filter_map(|cursor| Move::of(cursor, index, &statuses)).collect();
             partition.stop_at_other_messages(queue, index, &mut moves).await.map_err(failed)?;
             for Move { subscriber, skipped, is_cut_short, .. } in moves {
-                admin.seek_subscriber(name, subscriber, Position::Id(skipped.end), &[index]).await.map_err(failed)?;
+                admin.seek_subscriber_discarding(name, subscriber, Position::Id(skipped.end), &[index]).await.map_err(failed)?;
                 if is_cut_short {
                     warn(format!(
                         "subscriber {subscriber} continues in partition {index} at the unread message {}, which is not from this \

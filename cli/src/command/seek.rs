@@ -18,10 +18,11 @@ use crate::stderr::warn;
 use crate::stdout::stdout;
 use crate::values;
 
-/// Move a subscriber forward or back to the first message at or after a position.
+/// Deliver a subscriber's messages again from a position, or skip its backlog.
 ///
-/// Works during delivery. Calls and polls that are already in flight no longer move the checkpoint. To get past one failing
-/// message, use `skip`. If the seek skips unfinished messages, it says how many, and how to get them back.
+/// Unfinished messages before a time or an id are kept, with their due times and attempts. A seek to latest skips them, and says how
+/// many, and how to get them back. To get past one failing message, use `skip`. A seek works during delivery: calls and polls that
+/// are already in flight no longer move the checkpoint.
 #[derive(Args, Debug)]
 pub(crate) struct Seek {
     #[arg(value_parser = values::queue)]
@@ -30,8 +31,7 @@ pub(crate) struct Seek {
     subscriber: String,
     /// The new position: earliest, latest, a time such as -10m, or an id.
     ///
-    /// Moving back delivers messages again, and moving forward skips them. A job id moves only its own partition, unless
-    /// you give --partition.
+    /// A job id moves only its own partition, unless you give --partition.
     #[arg(allow_hyphen_values = true, value_parser = position)]
     position: (PositionOrJob, String),
     /// Move the subscriber only in these partitions, instead of all.
@@ -39,10 +39,15 @@ pub(crate) struct Seek {
     /// Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
-    /// Replay from the position, and leave the messages before it as they are.
+    /// Skip the unfinished messages before the position.
     ///
-    /// Those that wait keep their due times and attempts. Without this flag, they are skipped.
+    /// They are not delivered, and do not become dead letters. Use this to move a subscriber forward.
     #[arg(long)]
+    discard_waiting: bool,
+    /// Keep the unfinished messages before the position.
+    ///
+    /// That is the default unless the position is latest.
+    #[arg(long, conflicts_with = "discard_waiting", hide_short_help = true)]
     keep_waiting: bool,
     /// Print how many messages would be delivered again or skipped, and change nothing.
     #[arg(long)]
@@ -63,13 +68,17 @@ impl Seek {
         let admin = self.connection.open().await?.admin();
         let (target, typed) = &self.position;
         let position = target.resolve(&admin, &self.queue, &mut self.partitions).await?;
+        let keeps_waiting = self.keep_waiting || (!self.discard_waiting && position.keeps_waiting());
         if self.dry_run {
-            self.preview(&admin, position).await?;
-        } else if self.keep_waiting {
+            self.preview(&admin, position, keeps_waiting).await?;
+        } else if keeps_waiting {
             admin.replay_subscriber(&self.queue, &self.subscriber, position, &self.partitions).await?;
-            done(format_args!("subscriber {} of queue {} replays from {typed}", self.subscriber, self.queue));
+            done(format_args!(
+                "subscriber {} of queue {} replays from {typed}, and keeps any earlier unfinished messages",
+                self.subscriber, self.queue
+            ));
         } else {
-            let skipped = admin.seek_subscriber(&self.queue, &self.subscriber, position, &self.partitions).await?;
+            let skipped = admin.seek_subscriber_discarding(&self.queue, &self.subscriber, position, &self.partitions).await?;
             done(format_args!("moved subscriber {} of queue {} to {typed}", self.subscriber, self.queue));
             if let Some(warning) = skipped.warning {
                 warn(warning);
@@ -87,7 +96,7 @@ impl Seek {
         Ok(())
     }
 
-    async fn preview(&self, admin: &Admin, position: Position) -> Result<(), Failure> {
+    async fn preview(&self, admin: &Admin, position: Position, keeps_waiting: bool) -> Result<(), Failure> {
         let args = PreviewSeekArgs {
             queue_name: self.queue.clone().into(),
             subscriber: self.subscriber.clone().into(),
@@ -95,7 +104,7 @@ impl Seek {
             partitions: self.partitions.clone(),
         };
         let mut preview = admin.call::<PreviewSeek>(&args).await?;
-        if self.keep_waiting {
+        if keeps_waiting {
             preview.skipped = Some(0);
         }
         if self.connection.is_json() {

@@ -128,7 +128,8 @@ fn scan_takes_from_and_a_dry_seek_moves_nothing() {
     assert_eq!(broker.run(&["scan", "q", "--from", last]).lines().count(), 1);
     assert_eq!(broker.run(&["shell", "-e", &format!("scan 'q', {{'from' => '{last}'}}")]).lines().count(), 1);
     assert_eq!(broker.run(&["seek", "q", "s", "latest", "--dry-run"]), "would replay 0 and skip 3 messages\n");
-    assert_eq!(broker.json(&["seek", "q", "s", last, "--dry-run"])["skipped"], 2);
+    assert_eq!(broker.json(&["seek", "q", "s", last, "--dry-run"])["skipped"], 0);
+    assert_eq!(broker.json(&["seek", "q", "s", last, "--discard-waiting", "--dry-run"])["skipped"], 2);
     assert_eq!(broker.run(&["poll", "q", "--name", "s"]).lines().count(), 3);
 }
 

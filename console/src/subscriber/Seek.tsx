@@ -13,14 +13,14 @@ export const POSITION_HINT = "earliest, latest, -10m, a job or message id, or a 
 interface SeekRequest {
   position: string;
   partitions?: number[];
-  keep_waiting: boolean;
+  keep_waiting?: boolean;
 }
 
 async function read(queue: string, values: FormValues): Promise<SeekRequest> {
   const selected = parsePartitions(values.text("partitions"));
   const { position, partition } = await resolvePosition(queue, withLocalZone(values.text("position")), selected);
   const partitions = selected ?? (partition === undefined ? undefined : [partition]);
-  return { position, partitions, keep_waiting: values.text("earlier") === "keep" };
+  return { position, partitions, keep_waiting: values.text("earlier") === "discard" ? false : undefined };
 }
 
 export function Seek({ queue, name }: { queue: string; name: string }) {
@@ -30,7 +30,7 @@ export function Seek({ queue, name }: { queue: string; name: string }) {
     const { replayed, skipped, exact } = await get<SeekPreview>(path, {
       position,
       partition: partitions,
-      keep_waiting: String(keep_waiting),
+      keep_waiting: keep_waiting?.toString(),
     });
     const amount = (messages: number) => (
       <strong>
@@ -49,17 +49,17 @@ export function Seek({ queue, name }: { queue: string; name: string }) {
     send("POST", path, await read(queue, values)).then(() => `Moved ${name} to ${values.text("position")}.`);
   return (
     <FormDialog title={`Seek ${name}`} action="Seek" danger preview={preview} submit={submit}>
-      <p>Delivery continues with the first message at or after the position.</p>
+      <p>The messages at or after the position are delivered again.</p>
       <Field label="Position" name="position" required hint={POSITION_HINT} />
       <Field label="Partitions" name="partitions" placeholder="All" hint="Such as 0, 3. A job id selects its own." />
       <Field
         label="Earlier unfinished messages"
         name="earlier"
         choices={[
-          ["skip", "Skip them"],
-          ["keep", "Keep them waiting"],
+          ["keep", "Keep them, unless the position is latest"],
+          ["discard", "Skip them"],
         ]}
-        hint="For a replay, keep them. Their due times and attempts do not change."
+        hint="Messages that are kept have the same due times and attempts as before."
       />
     </FormDialog>
   );

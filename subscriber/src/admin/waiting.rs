@@ -73,9 +73,23 @@ impl Admin {
         Ok(EndedWaits::read(&self.call::<rpc::ResumeKey>(&args).await?))
     }
 
-    /// Moves a subscriber, forward or back: its next message is the first at or after the position. Empty `partitions` means all.
-    /// Counts the unfinished messages that it skips.
+    /// Like [`replay_subscriber`](Self::replay_subscriber), except that [`Position::Latest`] skips the unfinished messages and counts
+    /// them.
     pub async fn seek_subscriber(
+        &self,
+        queue: &str,
+        subscriber: &str,
+        position: Position,
+        partitions: &[i16],
+    ) -> Result<SkippedMessages, Error> {
+        let keep_waiting = position.keeps_waiting();
+        let args = rpc::MoveSubscriberArgs { keep_waiting, ..move_args(queue, subscriber, position, partitions) };
+        self.call::<rpc::MoveSubscriber>(&args).await.map(SkippedMessages::read)
+    }
+
+    /// Moves a subscriber, forward or back, so that its next message is the first at or after the position. Skips and counts the
+    /// unfinished messages before it. Empty `partitions` means all.
+    pub async fn seek_subscriber_discarding(
         &self,
         queue: &str,
         subscriber: &str,

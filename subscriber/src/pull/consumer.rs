@@ -13,7 +13,7 @@ use hqueue_protocol::generated::TMessageID;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::position::Position;
-use hqueue_protocol::rpc::{Commit, CommitArgs, CommitFetched, CommitFetchedArgs, SeekSubscriber, SeekSubscriberArgs};
+use hqueue_protocol::rpc::{Commit, CommitArgs, CommitFetched, CommitFetchedArgs};
 use tokio::time::Instant;
 
 use super::Fetched;
@@ -211,13 +211,7 @@ impl PullConsumer {
     /// is resolved at the time of the call.
     pub async fn seek(&self, position: Position, partitions: &[i16]) -> Result<(), Error> {
         if let Some(name) = self.name() {
-            let args = SeekSubscriberArgs {
-                queue_name: self.queue.name().into(),
-                subscriber: name.into(),
-                position: position_text(position),
-                partitions: partitions.to_vec(),
-            };
-            return Ok(self.hqueue.client().call::<SeekSubscriber>(&args).await?);
+            return self.hqueue.admin().seek_subscriber_discarding(self.queue.name(), name, position, partitions).await.map(drop);
         }
         let is_all = partitions.is_empty();
         let partitions = if is_all { self.partitions().await? } else { partitions.to_vec() };

@@ -88,7 +88,10 @@ impl MessageAdmin {
             }
             Err(Unskippable::NothingBlocks) => return Err(wrong_state(format!("nothing is skipped: no message blocks {place}"))),
             Err(Unskippable::NoDeadLetterQueue) => {
-                return Err(wrong_state(format!("queue {} has no dead-letter queue: seek past the message instead", queue.name)));
+                return Err(wrong_state(format!(
+                    "queue {} has no dead-letter queue: seek past the message with --discard-waiting instead",
+                    queue.name
+                )));
             }
             Err(Unskippable::NotStored(reason)) => return Err(Refusal::busy(format!("the dead letter is not stored: {reason}"))),
         };

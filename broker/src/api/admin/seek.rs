@@ -10,6 +10,7 @@ use futures_util::stream::{self, StreamExt};
 use hqueue_metadata::{Checkpoint, Progress, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TSeekPreview, TSkippedMessages};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc::{self, MoveSubscriberArgs, SeekSubscriberArgs};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -50,7 +51,8 @@ impl Seeks {
 
     pub async fn seek(&self, context: RequestContext, args: SeekSubscriberArgs) -> Result<(), Refusal> {
         let SeekSubscriberArgs { queue_name, subscriber, position, partitions } = args;
-        let args = MoveSubscriberArgs { queue_name, subscriber, position, partitions, keep_waiting: false };
+        let keep_waiting = keeps_waiting_by_default(&position);
+        let args = MoveSubscriberArgs { queue_name, subscriber, position, partitions, keep_waiting };
         self.move_subscriber(context, args).await.map(drop)
     }
 
@@ -64,7 +66,10 @@ impl Seeks {
         if keep_waiting && prefix == BACKWARD_ONLY {
             return Err(Refusal::invalid("`keep_waiting` and `backward_only` exclude each other"));
         }
-        let position = format!("{prefix}{}", absolute(parse_position(position)?, Moment::now()));
+        let position = parse_position(position)?;
+        // Nothing waits before the earliest message, so that seek also works where no record of waiting messages can be read.
+        let keep_waiting = keep_waiting && position != Position::Earliest;
+        let position = format!("{prefix}{}", absolute(position, Moment::now()));
         let partitions = self.partitions_to_seek(&queue, name, partitions).await?;
         self.broker.router.check_online(&queue, &partitions, "nothing is moved")?;
         let all = SeekPart { queue: queue.name.to_string(), subscriber: name.to_owned(), position, partitions, keep_waiting };
@@ -193,7 +198,8 @@ impl Seeks {
                 Some(worker) if args.keep_waiting => self.replay(queue, &worker, checkpoint).await,
                 Some(worker) => self.move_checkpoint(queue, &worker, checkpoint, counter, &mut skipped).await,
                 // The caller asks again. Overwriting the node would discard the record of the waiting messages.
-                None if args.keep_waiting || queue.worker(name, partition).is_some() => Ok(false),
+                None if queue.worker(name, partition).is_some() => Ok(false),
+                None if args.keep_waiting && !self.is_checkpoint_lost(queue, name, partition).await => Ok(false),
                 None => {
                     if checkpoint.id != MessageId::MIN {
                         skipped = Skipped::unknown();
@@ -217,6 +223,12 @@ impl Seeks {
         // New options may be replacing the worker at this very moment.
         let open = || queue.worker(name, partition).filter(|worker| !worker.is_closed());
         self.broker.registry.wait_for(APPLY_TIMEOUT, open).await
+    }
+
+    /// Whether the node is known to be missing or unusable. No record of waiting messages counts without it.
+    async fn is_checkpoint_lost(&self, queue: &Queue, name: &str, partition: i16) -> bool {
+        let read = self.broker.metadata.coordinator().get(&paths::checkpoint(queue.name.as_str(), partition, name)).await;
+        read.is_ok_and(|node| node.is_none_or(|node| Checkpoint::from_payload(&node.payload, node.version).is_err()))
     }
 
     /// For a node that is missing or unusable. The reconciler starts a worker once it is overwritten.
@@ -272,7 +284,7 @@ impl Seeks {
             Ok(()) => {}
             Err(Unreplayable::NotYet) => return Ok(false),
             Err(Unreplayable::Damaged) => {
-                let advice = "seek there without --keep-waiting; other partitions may have moved";
+                let advice = "seek to earliest, or add --discard-waiting to skip what waits before the position; other partitions may have moved";
                 let message = format!("the record of waiting messages of partition {partition} is damaged: {advice}");
                 return Err(Refusal::new(TErrorCode::WRONG_STATE, message));
             }
@@ -306,7 +318,7 @@ impl Seeks {
         full.filter(|_| !is_stored).map_or(Ok(is_stored), Err)
     }
 
-    /// Counts the messages that [`seek`](Self::seek) would replay and skip.
+    /// Counts the messages that a seek would replay, and those that it would skip unless it keeps them.
     pub async fn preview_seek(&self, context: RequestContext, mut args: rpc::PreviewSeekArgs) -> Result<TSeekPreview, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         args.position = absolute(parse_position(&args.position)?, Moment::now());
@@ -347,6 +359,11 @@ impl Seeks {
         }
         Ok(if named.is_empty() { queue.partitions_or_all(&record.partitions) } else { named })
     }
+}
+
+/// False for a position with [`BACKWARD_ONLY`], which skips nothing anyway, and for an invalid one, which the seek refuses.
+pub fn keeps_waiting_by_default(position: &str) -> bool {
+    position.parse().is_ok_and(Position::keeps_waiting)
 }
 
 fn split_prefix(position: &str) -> (&str, &str) {

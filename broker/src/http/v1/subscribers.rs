@@ -13,7 +13,7 @@ use super::extract::{
     Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, boolean, call, restore_offset,
 };
 use super::invalid_body::Example;
-use crate::api::{BACKWARD_ONLY, DeletionPreview};
+use crate::api::{BACKWARD_ONLY, DeletionPreview, keeps_waiting_by_default};
 use crate::refusal::Refusal;
 use crate::wire::read_id;
 
@@ -201,9 +201,14 @@ struct SeekQuery {
     position: String,
     #[serde(default)]
     partition: Vec<i16>,
-    /// Preview a seek with `keep_waiting`, which skips nothing.
-    #[serde(default, deserialize_with = "boolean")]
-    keep_waiting: bool,
+    /// As in the seek itself. The default is true unless the position is `latest`.
+    #[serde(default, deserialize_with = "given_boolean")]
+    #[cfg_attr(test, param(nullable = false))]
+    keep_waiting: Option<bool>,
+}
+
+fn given_boolean<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<bool>, D::Error> {
+    boolean(from).map(Some)
 }
 
 /// Count the messages that a seek would replay and skip
@@ -218,14 +223,16 @@ async fn preview_seek(
     Path(path): Path<SubscriberPath>,
     Query(query): Query<SeekQuery>,
 ) -> Result<Json<SeekPreview>> {
+    let position = restore_offset(query.position);
+    let keep_waiting = query.keep_waiting.unwrap_or_else(|| keeps_waiting_by_default(&position));
     let args = rpc::PreviewSeekArgs {
         queue_name: path.queue.into(),
         subscriber: path.subscriber.into(),
-        position: restore_offset(query.position),
+        position,
         partitions: query.partition,
     };
     let mut preview = call!(client.seeks.preview_seek(args))?;
-    if query.keep_waiting {
+    if keep_waiting {
         preview.skipped = Some(0);
     }
     Ok(Json(preview.into()))
@@ -242,16 +249,16 @@ struct Seek {
     /// Skip nothing: a partition with an unfinished message before the position starts again at that message.
     #[serde(default)]
     backward_only: bool,
-    /// Replay from the position, and leave the messages before it as they are, finished or waiting.
-    #[serde(default)]
-    keep_waiting: bool,
+    /// Leave the messages before the position as they are, finished or waiting. With false, the unfinished ones are skipped. The
+    /// default is true unless the position is `latest`.
+    keep_waiting: Option<bool>,
 }
 
 impl Example for Seek {
     const EXAMPLE: &'static str = r#"{"position": "-10m"}"#;
 }
 
-/// Move a subscriber to the first message at or after a position
+/// Replay the messages from a position on, or skip to it
 #[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/subscribers/{subscriber}/seek",
@@ -266,12 +273,14 @@ async fn seek(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, Json
     if body.partitions.as_ref().is_some_and(Vec::is_empty) {
         return Err(Refusal::invalid("`partitions` is empty: omit it to move all partitions").into());
     }
+    let position = if body.backward_only { format!("{BACKWARD_ONLY}{}", body.position) } else { body.position };
+    let keep_waiting = body.keep_waiting.unwrap_or_else(|| keeps_waiting_by_default(&position));
     let args = rpc::MoveSubscriberArgs {
         queue_name: path.queue.into(),
         subscriber: path.subscriber.into(),
-        position: if body.backward_only { format!("{BACKWARD_ONLY}{}", body.position) } else { body.position },
+        position,
         partitions: body.partitions.unwrap_or_default(),
-        keep_waiting: body.keep_waiting,
+        keep_waiting,
     };
     Ok(skipped_in_headers(call!(client.seeks.move_subscriber(args))?))
 }
