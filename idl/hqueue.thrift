@@ -1552,7 +1552,10 @@ service HQueueAdminService {
   /** Removes all messages; subscribers are kept, and ids keep increasing. */
   void truncateQueue(1: Text queueName) throws (1: HQueueError error),
   void addSubscriber(1: Text queueName, 2: TSubscriberSpec spec) throws (1: HQueueError error),
-  /** Removes a subscriber with its checkpoints. */
+  /**
+   * Removes a subscriber with its checkpoints. WRONG_STATE: it is tasks or celery, and finished jobs would run again once a worker has
+   * recreated it. See forceDeleteSubscriber.
+   */
   void deleteSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
   /**
    * Changes the options of a running subscriber; omitted options keep their values. All are validated before anything is written.
@@ -1707,7 +1710,9 @@ service HQueueAdminService {
    * Dead, succeeded and skipped jobs are listed newest first, and the others oldest first. The first cursor is empty.
    */
   TJobPage listJobsByState(1: Text queueName, 2: Text subscriber, 3: string state, 4: TJobSelector selector, 5: string cursor, 6: i32 limit)
-      throws (1: HQueueError error)
+      throws (1: HQueueError error),
+  /** Like deleteSubscriber, even if finished jobs will run again. */
+  void forceDeleteSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error)
 }
 
 /**

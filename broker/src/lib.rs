@@ -39,7 +39,7 @@ mod trace;
 mod webhook;
 mod wire;
 
-pub use api::{DeletionPreview, default_options};
+pub use api::default_options;
 pub use catalog::letter_format::is_set_aside;
 pub use hqueue_hbase::store::HBaseOptions;
 pub use hqueue_metadata::{OptionError, SubscriptionConfig};
@@ -54,5 +54,4 @@ pub use options::{
 };
 pub use startup::Broker;
 pub use startup::StartError;
-pub use subscription::is_for_workers;
 pub use subscription::{NotForwarded, WebhookForwarder};

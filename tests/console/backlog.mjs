@@ -72,6 +72,9 @@ consoleTest("deleting the subscriber of tasks names the jobs that would run agai
   await ui.click("Delete");
   await ui.sees(/33 finished jobs would run again/, ui.dialog);
   await ui.sees("hqueue cancel", ui.dialog);
+  await ui.attempt("Delete", { "Type tasks to confirm": "tasks" }, "is not deleted");
+  await ui.submit("Delete", { "If finished jobs would run again": "rerun" });
+  await ui.sees("Deleted tasks.");
 });
 
 consoleTest("a retry and a redrive count the jobs that were set aside", async ({ t, broker, ui }) => {

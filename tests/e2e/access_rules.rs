@@ -62,6 +62,7 @@ const RULES: &[(&str, &str)] = &[
     ("root", "movePartition switchBalancer decommissionBroker openBackup openPartialBackup readBackup closeBackup"),
     ("owner root", "locateDeadLetters resendMessage skipKey unpauseSubscriber endWaits resumeKey changeSubscriber"),
     ("consumer mailer owner root", "moveSubscriber"),
+    ("owner root", "forceDeleteSubscriber"),
     ("owner root", "pauseTopics unpauseTopics interruptMessage interruptKey resumeMessage skipJobs resumeJobs"),
     ("producer consumer mailer owner root", "cancelJob"),
     ("owner root", "retryJob cancelJobs retryJobs"),

@@ -183,4 +183,8 @@ fn the_jobs_that_a_redrive_or_a_deletion_would_run_are_counted_over_http() {
     assert_eq!(get("tasks/dead-letter-count?task=mail"), json!({"count": 0, "exact": true, "set_aside": 0}));
     assert_eq!(get("s/deletion-preview"), json!({"unfinished": 3, "exact": true}));
     http.send("GET", "queues/q/subscribers/nobody/deletion-preview", "").problem(404, "nobody");
+    http.send("DELETE", "queues/q/subscribers/tasks", "").problem(409, "run 2 finished jobs");
+    assert_eq!(get("tasks/deletion-preview"), expected);
+    assert_eq!(http.send("DELETE", "queues/q/subscribers/tasks?rerun_finished=true", "").status, 204);
+    http.send("DELETE", "queues/q/subscribers/tasks", "").problem(404, "tasks");
 }

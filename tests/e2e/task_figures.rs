@@ -99,7 +99,7 @@ fn series_are_bounded_quoted_and_removed_with_their_subscriber() {
     let _worker = Stream::worker(&broker, "tasks", 1, &["a\"\\\n"]);
     let scrape = || http_get(broker.http_port(), "/metrics").1;
     wait("a declared task has a series", PATIENCE, || scrape().contains(r#"topic="a\"\\\\\\n"} 0"#));
-    broker.run(&["delete_subscriber", "q", "tasks", "--yes"]).text();
+    broker.run(&["delete_subscriber", "q", "tasks", "--rerun-finished", "--yes"]).text();
     wait("the series are gone", PATIENCE, || !scrape().contains("topic="));
 }
 

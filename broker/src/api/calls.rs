@@ -133,6 +133,8 @@ macro_rules! client_calls {
                 audit format!("key {}", shown(&a.key));
             DeleteSubscriber(a: DeleteSubscriberArgs) -> subscriptions.delete
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+            ForceDeleteSubscriber(a: ForceDeleteSubscriberArgs) -> subscriptions.force_delete
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "(rerun finished jobs)";
             RedriveDeadLetters(a: RedriveDeadLettersArgs) -> messages.redrive [routed]
                 => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit selection(a.ids.len());

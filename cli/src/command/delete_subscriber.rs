@@ -2,12 +2,8 @@
 
 use clap::Args;
 use hqueue::{Admin, ErrorCode};
-use hqueue_broker::{DeletionPreview, is_for_workers};
-use hqueue_protocol::rpc::{QueueStatus, QueueStatusArgs};
-use tokio::time::timeout;
 
-use super::selector::counted;
-use crate::confirm::{COUNT_TIME, Confirm, done};
+use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -15,14 +11,19 @@ use crate::values;
 
 /// Delete a subscriber and its checkpoints.
 ///
-/// Workers recreate the subscribers `tasks` and `celery`, and then run all stored jobs again, even the finished ones. To drop
-/// unfinished jobs, use `cancel`.
+/// Workers recreate the subscribers `tasks` and `celery`, and then run all stored jobs. The command therefore refuses to delete them
+/// while the queue has finished jobs. To drop unfinished jobs, use `cancel`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteSubscriber {
     #[arg(value_parser = values::queue)]
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
+    /// Delete `tasks` or `celery` even if finished jobs will run again.
+    ///
+    /// The next worker runs every stored job, including the succeeded, cancelled and dead ones.
+    #[arg(long)]
+    rerun_finished: bool,
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
@@ -32,10 +33,15 @@ pub(crate) struct DeleteSubscriber {
 impl DeleteSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let Self { queue, subscriber, .. } = &self;
-        let repeats = self.describe_repeats().await.unwrap_or_default();
+        let repeats = if self.rerun_finished { ", so that workers run its finished jobs again" } else { "" };
         self.confirm.ask(&format!("removes subscriber {subscriber} of queue {queue} and its checkpoints{repeats}"))?;
         let admin = self.connection.open().await?.admin();
-        let Err(error) = admin.delete_subscriber(queue, subscriber).await else {
+        let deleted = if self.rerun_finished {
+            admin.force_delete_subscriber(queue, subscriber).await
+        } else {
+            admin.delete_subscriber(queue, subscriber).await
+        };
+        let Err(error) = deleted else {
             done(format_args!("deleted subscriber {subscriber} of queue {queue}"));
             return Ok(());
         };
@@ -46,32 +52,6 @@ impl DeleteSubscriber {
             )));
         }
         Err(error.into())
-    }
-
-    /// What the question adds for a subscriber that workers recreate. It warns even if the jobs cannot be counted.
-    async fn describe_repeats(&self) -> Option<String> {
-        let Self { queue, subscriber, .. } = self;
-        if self.confirm.is_given() || !is_for_workers(subscriber, &[]) {
-            return None;
-        }
-        let jobs = match timeout(COUNT_TIME, Box::pin(self.preview())).await.ok().flatten() {
-            Some(DeletionPreview { repeated: None, .. }) => return None,
-            Some(DeletionPreview { repeated: Some(count), exact, .. }) if exact || count > 0 => {
-                format!("{}{}", if exact { "" } else { "about " }, counted(count, true, "finished job"))
-            }
-            _ => "all stored finished jobs".to_owned(),
-        };
-        let flag = if subscriber == "tasks" { String::new() } else { format!(" --subscriber {subscriber}") };
-        Some(format!(
-            ". The next worker recreates it from the start, so the backlog remains and {jobs} (succeeded, cancelled or dead) would \
-             run again. To drop unfinished jobs, use `hqueue cancel {queue}{flag} --task TASK` instead"
-        ))
-    }
-
-    async fn preview(&self) -> Option<DeletionPreview> {
-        let admin = self.connection.open().await.ok()?.admin();
-        let status = admin.call::<QueueStatus>(&QueueStatusArgs { queue_name: self.queue.clone().into() }).await.ok()?;
-        DeletionPreview::of(&status, &self.subscriber)
     }
 }
 

@@ -97,25 +97,25 @@ fn a_retry_and_a_redrive_say_how_many_jobs_were_set_aside() {
 }
 
 #[test]
-fn deleting_the_subscriber_of_workers_says_how_many_jobs_would_run_again() {
+fn deleting_the_subscriber_of_workers_is_refused_if_jobs_would_run_again() {
     let broker = start();
     put(&broker, "--task news");
     put(&broker, "--task news");
     broker.run(&words("seek q tasks latest"));
     put(&broker, "--task mail");
-    let question = broker.try_run(&words("delete_subscriber q tasks"));
-    assert_fails(&question, 2, "and 2 finished jobs (succeeded, cancelled or dead) would run again");
-    assert_fails(&question, 2, "`hqueue cancel q --task TASK`");
+    let refused = broker.try_run(&words("delete_subscriber q tasks --yes"));
+    assert_fails(&refused, 1, "run 2 finished jobs (succeeded, cancelled or dead) again");
+    assert_fails(&refused, 1, "--rerun-finished");
+    assert_fails(&broker.try_run(&words("delete_subscriber q tasks --rerun-finished")), 2, "run its finished jobs again");
+    assert_eq!(broker.run(&words("delete_subscriber q tasks --rerun-finished --yes")), "");
 
-    broker.run(&words("add_subscriber q mailer"));
-    assert_fails(&broker.try_run(&words("delete_subscriber q mailer")), 2, "its checkpoints; pass --yes");
+    broker.run(&words("add_subscriber q tasks"));
     assert_eq!(broker.run(&words("delete_subscriber q tasks --yes")), "");
 }
 
 #[test]
-fn the_questions_warn_even_if_nothing_can_be_counted() {
+fn the_question_of_a_redrive_warns_even_if_nothing_can_be_counted() {
     let ask = |line: &str| run(&mut hqueue(&words(&format!("{line} --connect {}", nobody()))), b"");
-    assert_fails(&ask("delete_subscriber q celery"), 2, "all stored finished jobs");
     assert_fails(&ask("dlq redrive q tasks"), 2, "including any that an operator had set aside");
 }
 

@@ -154,8 +154,8 @@ export function DeleteSubscriber({ queue, subscriber }: Props) {
   const { name, lag_messages } = subscriber;
   const path = subscriberPath(queue, name);
   const { data, error } = useResource<DeletionPreview>(`${path}/deletion-preview`, null);
-  const submit = async () => {
-    await send("DELETE", path);
+  const submit = async (values: FormValues) => {
+    await send("DELETE", values.text("finished") === "rerun" ? `${path}?rerun_finished=true` : path);
     navigate(queuePath(queue));
     return `Deleted ${name}.`;
   };
@@ -178,6 +178,16 @@ export function DeleteSubscriber({ queue, subscriber }: Props) {
           This removes no jobs. The next worker creates the subscriber again, and <strong>{jobs} would run again</strong>. To
           empty a backlog, cancel its jobs on the <a href={`#${path}/tasks`}>Tasks</a> tab, or with <code>hqueue cancel</code>.
         </Notice>
+      )}
+      {repeats && (
+        <Field
+          label="If finished jobs would run again"
+          name="finished"
+          choices={[
+            ["refuse", "Keep the subscriber"],
+            ["rerun", "Delete it, and run them again"],
+          ]}
+        />
       )}
       <ErrorNotice error={error} />
     </FormDialog>

@@ -233,6 +233,8 @@ same_bytes! {
     AddSubscriber add_subscriber handle_add_subscriber AddSubscriberArgs(queue_name: Text, spec: TSubscriberSpec) -> ();
     DeleteSubscriber delete_subscriber handle_delete_subscriber
         DeleteSubscriberArgs(queue_name: Text, subscriber: Text) -> ();
+    ForceDeleteSubscriber force_delete_subscriber handle_force_delete_subscriber
+        ForceDeleteSubscriberArgs(queue_name: Text, subscriber: Text) -> ();
     SetSubscriber set_subscriber handle_set_subscriber
         SetSubscriberArgs(queue_name: Text, subscriber: Text, options: BTreeMap<String, String>) -> ();
     PauseSubscriber pause_subscriber handle_pause_subscriber PauseSubscriberArgs(queue_name: Text, subscriber: Text) -> ();

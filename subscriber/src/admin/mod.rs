@@ -183,10 +183,17 @@ impl Admin {
         self.call::<rpc::AddSubscriber>(&rpc::AddSubscriberArgs { queue_name: queue.into(), spec }).await
     }
 
-    /// Removes a subscriber with its checkpoints.
+    /// Removes a subscriber with its checkpoints. Fails with [`ErrorCode::WrongState`] for `tasks` and `celery` if the worker that
+    /// recreates them would run finished jobs again.
     pub async fn delete_subscriber(&self, queue: &str, subscriber: &str) -> Result<(), Error> {
         let args = rpc::DeleteSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into() };
         Ok(self.client.call::<rpc::DeleteSubscriber>(&args).await?)
+    }
+
+    /// Like [`delete_subscriber`](Self::delete_subscriber), even if finished jobs will run again.
+    pub async fn force_delete_subscriber(&self, queue: &str, subscriber: &str) -> Result<(), Error> {
+        let args = rpc::ForceDeleteSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into() };
+        Ok(self.client.call::<rpc::ForceDeleteSubscriber>(&args).await?)
     }
 
     /// The subscribers of a queue.

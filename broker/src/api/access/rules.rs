@@ -159,11 +159,12 @@ const fn keep_waiting(keeps: bool) -> &'static str {
     if keeps { " (keep waiting)" } else { "" }
 }
 
-/// A command has one name in the audit log, whether or not the client asks for its count.
+/// A command has one name in the audit log, whichever method the client uses for it.
 const fn audit_name(method: &'static str) -> &'static str {
     match method.as_bytes() {
         b"changeSubscriber" => rpc::UpdateSubscriber::NAME,
         b"endWaits" => rpc::ResumeSubscriber::NAME,
+        b"forceDeleteSubscriber" => rpc::DeleteSubscriber::NAME,
         b"moveSubscriber" => rpc::SeekSubscriber::NAME,
         _ => method,
     }

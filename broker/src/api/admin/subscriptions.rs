@@ -13,7 +13,9 @@ use super::subscriber_endpoints::SubscriberEndpoints;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::members::registrations::Registrations;
+use crate::api::status::report::Status;
 use crate::api::subscribers::defaults::default_options;
+use crate::api::subscribers::deletion::DeletionPreview;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, parse_position};
 use crate::api::subscribers::subscriber_records::{SubscriberRecords, already_exists};
@@ -23,7 +25,7 @@ use crate::peer::SETTLE_TIMEOUT;
 use crate::peer::calls::{Narrowing, ReadEvidence};
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
-use crate::subscription::{Evidence, Subscription};
+use crate::subscription::{Evidence, Subscription, is_for_workers};
 use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -105,8 +107,23 @@ impl SubscriptionAdmin {
         Ok(())
     }
 
+    /// Like [`force_delete`](Self::force_delete), unless that would make workers run finished jobs again.
+    pub async fn delete(&self, context: RequestContext, args: rpc::DeleteSubscriberArgs) -> Result<(), Refusal> {
+        let rpc::DeleteSubscriberArgs { queue_name, subscriber } = args;
+        let name = String::from_utf8_lossy(&subscriber);
+        if is_for_workers(&name, &[]) {
+            let args = rpc::SubscriberStatusArgs { queue_name: queue_name.clone(), subscriber: subscriber.clone() };
+            let status = Status::new(Arc::clone(&self.broker)).subscriber(context, args).await?;
+            if let Some(preview) = DeletionPreview::of(&status, &name) {
+                preview.check_repeats_nothing(&String::from_utf8_lossy(&queue_name), &name)?;
+            }
+        }
+        self.force_delete(context, rpc::ForceDeleteSubscriberArgs { queue_name, subscriber }).await
+    }
+
     /// Deletes a subscriber and its checkpoints. Returns once no broker has a call to it in flight.
-    pub async fn delete(&self, _: RequestContext, args: rpc::DeleteSubscriberArgs) -> Result<(), Refusal> {
+    pub async fn force_delete(&self, _: RequestContext, args: rpc::ForceDeleteSubscriberArgs) -> Result<(), Refusal> {
+        let args = rpc::DeleteSubscriberArgs { queue_name: args.queue_name, subscriber: args.subscriber };
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let name = &*String::from_utf8_lossy(&args.subscriber);
         let mut lock = self.records.lock(&queue, name).await?;

@@ -1,8 +1,9 @@
-//! What deleting a subscriber would do to its jobs. The command and the HTTP API both derive it from the subscriber's status.
+//! What deleting a subscriber would do to its jobs.
 
-use hqueue_protocol::generated::TQueueStatus;
+use hqueue_protocol::generated::{TErrorCode, TQueueStatus};
 use serde::Serialize;
 
+use crate::refusal::Refusal;
 use crate::subscription::is_for_workers;
 
 /// The jobs that the deletion of a subscriber affects.
@@ -35,6 +36,22 @@ impl DeletionPreview {
         let is_online = partitions.iter().all(|partition| partition.state.as_deref() == Some("online"));
         // The backlog includes retries whose messages have expired.
         Some(Self { unfinished, repeated: Some((stored - unfinished).max(0)), exact: is_lag_exact && is_online })
+    }
+
+    /// Refuses the deletion unless it is certain that no finished job would run again.
+    pub fn check_repeats_nothing(&self, queue: &str, subscriber: &str) -> Result<(), Refusal> {
+        let jobs = match (self.repeated, self.exact) {
+            (None, _) | (Some(0), true) => return Ok(()),
+            (Some(_), false) => "all finished jobs".to_owned(),
+            (Some(1), true) => "1 finished job".to_owned(),
+            (Some(count), true) => format!("{count} finished jobs"),
+        };
+        let message = format!(
+            "subscriber {subscriber} of queue {queue} is not deleted: the next worker would recreate it, and run {jobs} (succeeded, \
+             cancelled or dead) again. To drop unfinished jobs, use `hqueue cancel {queue} --subscriber {subscriber} --task TASK`. To \
+             delete it anyway, add --rerun-finished, or rerun_finished=true over HTTP"
+        );
+        Err(Refusal::new(TErrorCode::WRONG_STATE, message))
     }
 }
 
@@ -72,5 +89,13 @@ mod tests {
         assert_eq!(preview("tasks", &[], 11, "online"), (Some(0), true));
         assert_eq!(preview("tasks", &["host:1"], 3, "online"), (None, true));
         assert_eq!(preview("mailer", &[], 3, "online"), (None, true));
+    }
+
+    #[test]
+    fn a_deletion_is_refused_unless_no_job_can_be_repeated() {
+        let is_allowed =
+            |repeated, exact| DeletionPreview { unfinished: 3, repeated, exact }.check_repeats_nothing("q", "s").is_ok();
+        assert!(is_allowed(None, false) && is_allowed(Some(0), true));
+        assert!(!is_allowed(Some(0), false) && !is_allowed(Some(1), true));
     }
 }

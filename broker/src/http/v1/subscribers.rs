@@ -104,11 +104,36 @@ async fn update_subscriber(
     Ok(if query.dry_run { Json(SkippedMessages::from(skipped)).into_response() } else { skipped_in_headers(skipped) })
 }
 
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+struct DeleteQuery {
+    /// Delete `tasks` or `celery` even if the next worker will run finished jobs again. Without it, that fails with 409.
+    #[serde(default, deserialize_with = "boolean")]
+    rerun_finished: bool,
+}
+
 /// Delete a subscriber and its checkpoints
-#[cfg_attr(test, utoipa::path(delete, path = "/queues/{queue}/subscribers/{subscriber}", params(SubscriberPath), responses((status = 204))))]
-async fn delete_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
-    let args = rpc::DeleteSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
-    call!(client.subscriptions.delete(args))?;
+#[cfg_attr(test, utoipa::path(
+    delete,
+    path = "/queues/{queue}/subscribers/{subscriber}",
+    params(SubscriberPath, DeleteQuery),
+    responses((status = 204))
+))]
+async fn delete_subscriber(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    Query(query): Query<DeleteQuery>,
+    _: NoBody,
+) -> Result<StatusCode> {
+    if query.rerun_finished {
+        let args = rpc::ForceDeleteSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
+        call!(client.subscriptions.force_delete(args))?;
+    } else {
+        let args = rpc::DeleteSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
+        call!(client.subscriptions.delete(args))?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -117,8 +117,8 @@ fn deleting_the_subscriber_makes_pending_letters_ordinary() {
         let job = put_pending(&scene).await;
         scene.workers.drain(..).for_each(|(host, _)| host.crashed.cancel());
         assert_eq!(letters(&scene).await, 0);
-        let args = rpc::DeleteSubscriberArgs { queue_name: "q".into(), subscriber: TASK_SUBSCRIBER.into() };
-        scene.cluster.call::<rpc::DeleteSubscriber>(args).await;
+        let args = rpc::ForceDeleteSubscriberArgs { queue_name: "q".into(), subscriber: TASK_SUBSCRIBER.into() };
+        scene.cluster.call::<rpc::ForceDeleteSubscriber>(args).await;
         assert_eq!(letters(&scene).await, 1);
         scene.add_subscriber("latest", 1).await;
         scene.start_workers();
