@@ -708,7 +708,7 @@ service HQueueService {
   void renew(1: i64 registrationID) throws (1: HQueueError error),
   /**
    * Pulls messages from a partition, waiting for the first one if there is none. Create the subscriber first with addSubscriber,
-   * without an address. WRONG_STATE: the subscriber has an endpoint, to which its messages are pushed.
+   * without an address. WRONG_STATE: the subscriber has an endpoint, to which its messages are pushed, or topics that the fetch leaves out.
    */
   TFetched fetch(1: Text queueName, 2: i16 partitionID, 3: TFetch what) throws (1: HQueueError error),
   /** Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns. See commitFetched. */

@@ -1,8 +1,8 @@
 //! A process that subscribes keeps what the operator has set, and is told what it skips.
 
-use hqueue_protocol::generated::{TFetch, THQueueServiceSyncClient, TRegistered, TRegistration};
+use hqueue_protocol::generated::{TErrorCode, TFetch, THQueueServiceSyncClient, TRegistered, TRegistration};
 use hqueue_tests::gateway::registration;
-use hqueue_tests::{Broker, Consumer};
+use hqueue_tests::{Broker, Consumer, refusal};
 
 fn run(broker: &Broker, line: &str) {
     broker.run(&line.split(' ').collect::<Vec<_>>()).text();
@@ -93,14 +93,20 @@ fn a_queue_that_was_created_again_is_consumed_from_its_start_with_the_same_optio
 }
 
 #[test]
-fn a_pull_of_fewer_topics_stays_in_status() {
+fn a_pull_of_fewer_topics_is_refused() {
     let broker = Broker::start();
     broker.create("q", 1);
     run(&broker, "add_subscriber q s");
     run(&broker, "put q --topic paid a");
-    let what =
-        TFetch { subscriber: Some("s".into()), max_messages: Some(1), topics: Some(vec!["paid".into()]), ..TFetch::default() };
-    broker.gateway().fetch("q".into(), 0, what).unwrap();
-    run(&broker, "pause q s");
-    assert!(warnings(&broker).iter().any(|warning| warning.contains("pulls fewer topics")));
+    let fetch = |topics: &[&str]| {
+        let topics = Some(topics.iter().map(|topic| (*topic).into()).collect());
+        let what = TFetch { subscriber: Some("s".into()), max_messages: Some(1), topics, ..TFetch::default() };
+        broker.gateway().fetch("q".into(), 0, what).map(|fetched| fetched.messages.unwrap().len())
+    };
+    let refused = refusal(fetch(&["paid"]));
+    assert_eq!(refused.code, TErrorCode::WRONG_STATE);
+    assert!(refused.message.contains("hqueue set_subscriber q s --topic"), "{}", refused.message);
+    run(&broker, "set_subscriber q s --topic paid --topic refunded");
+    assert_eq!(refusal(fetch(&["paid"])).code, TErrorCode::WRONG_STATE);
+    assert_eq!([fetch(&[]).unwrap(), fetch(&["refunded", "paid"]).unwrap()], [1, 1]);
 }

@@ -123,6 +123,24 @@ fn the_key_header_selects_the_partition_if_the_messages_agree() {
         gateway.publish("q".into(), TPublishRequest { partition_i_d: Some(1), ..plain }).unwrap();
     }
     assert_eq!([30, 1].map(|partition| broker.scan("q", partition).len()), [18, 6]);
-    broker.gateway().put_messages("q".into(), vec![keyed("a"), keyed("b")]).unwrap();
-    wait("the warning", PATIENCE, || broker.log().contains("different hq-key headers"));
+}
+
+#[test]
+fn different_key_headers_are_refused_unless_the_partition_is_certain() {
+    let broker = Broker::start();
+    broker.create("q", 2);
+    broker.create("single", 1);
+    let keyed = |key: &str| TMessage { headers: Some([("hq-key".into(), key.into())].into()), ..to_put("t", "v") };
+    let put = |keys: [&str; 2]| TPublishRequest { messages: Some(keys.map(keyed).into()), ..request("") };
+    let mut gateway = broker.gateway();
+    let refused = refusal(gateway.publish("q".into(), put(["a", "b"])));
+    assert_eq!(refused.code, TErrorCode::INVALID);
+    assert!(refused.message.contains("one put per key"), "{}", refused.message);
+    assert_eq!(refusal(gateway.put_messages("q".into(), vec![keyed("a"), keyed("b")])).code, TErrorCode::INVALID);
+    assert!(gateway.publish_many("q".into(), vec![put(["a", "b"])]).unwrap()[0].error.is_some());
+    assert_eq!([0, 1].map(|partition| broker.scan("q", partition).len()), [0, 0]);
+
+    gateway.publish("q".into(), TPublishRequest { partition_i_d: Some(1), ..put(["a", "b"]) }).unwrap();
+    gateway.publish("q".into(), put(["hq-any-1", "hq-any-2"])).unwrap();
+    gateway.publish("single".into(), put(["a", "b"])).unwrap();
 }

@@ -16,8 +16,6 @@ pub struct PutCounters {
     pub bytes: AtomicU64,
     pub refused: AtomicU64,
     pub duplicates: AtomicU64,
-    /// Puts without a partition whose messages have different keys.
-    pub mixed_keys: AtomicU64,
     no_room: Mutex<Option<Rejection>>,
 }
 

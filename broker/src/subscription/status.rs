@@ -111,7 +111,6 @@ impl Status<'_> {
         let mut all = self.conditions.problems.lock().clone();
         for (kind, notice) in [
             (Kind::Settings, reporter.stored_notice.get()),
-            (Kind::Settings, reporter.pull_notice.get()),
             (Kind::Storage, reporter.record_notice.get()),
             (Kind::TaskExpired, reporter.expiry_notice.get()),
         ] {

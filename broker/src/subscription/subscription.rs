@@ -280,7 +280,6 @@ impl Subscription {
                 self.queue.waiters.add(worker.partition(), worker, &next);
             }
             *self.context.filter.lock() = next.clone();
-            self.reporter().pull_notice.set(None);
             apply_filter(&self.workers(), before, next);
         }
     }

@@ -66,10 +66,6 @@ impl Progress {
     /// Moves the checkpoints past the skipped messages, which would otherwise be read again and finally count as expired.
     async fn commit_skipped(&mut self, context: RequestContext, args: &FetchArgs, reader: &Reader) {
         let partitions = std::mem::take(&mut self.uncommitted);
-        // The subscriber may still want what the request's own filter skips.
-        if args.what.topics.as_ref().is_some_and(|topics| !topics.is_empty()) {
-            return;
-        }
         let to_commit = |partition: i16| {
             let found = self.empty.get(&partition).filter(|found| found.next_i_d != found.committed_i_d)?;
             Some(CommitFetchedArgs {

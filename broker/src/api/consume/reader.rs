@@ -26,7 +26,7 @@ use super::continuity::{Continuity, GapCheck, Mark};
 use super::relay::Relay;
 use crate::api::context::Context;
 use crate::api::subscribers::filters;
-use crate::api::subscribers::narrowing::note_pull;
+use crate::api::subscribers::narrowing::check_pull;
 use crate::api::{Messages, RequestContext};
 use crate::catalog::Queue;
 use crate::memory::ReplyBudget;
@@ -115,7 +115,6 @@ impl Reader {
             let watch = (!wait.is_zero()).then(|| queue.waiters.watch(vec![args.partition], &selection.filter));
             let found = self.read(context, &queue, &args, selection, deadline, interrupt).await?;
             if found.ends_wait() || Instant::now() >= deadline || interrupt.is_told() {
-                note_pull(&queue, &args.what);
                 for slice in &found.slices {
                     queue.ownership.add_traffic(args.partition, slice.count.into(), slice.bytes.len() as u64);
                 }
@@ -206,6 +205,7 @@ impl Reader {
         let worker = self.worker(queue, subscriber, args.partition).await?;
         let (own, name) = (worker.filter(), String::from_utf8_lossy(subscriber));
         filters::check_consumer(&name, (own.exact_topics(), own.conditions()), (&topics, conditions))?;
+        check_pull(queue, &name, &own, &topics)?;
         let filter = if topics.is_empty() { own } else { queue.filter(topics, own.conditions().clone()) };
         Ok(Selection { worker: Some(worker), filter, count })
     }

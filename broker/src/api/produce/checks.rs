@@ -25,6 +25,12 @@ pub(super) struct CheckedPut {
 pub(super) fn check_put(part: PublishPart, selection: Selection) -> Result<CheckedPut, Refusal> {
     let PublishPart { partition, mut options, batch, .. } = part;
     let mut batch = batch?;
+    if selection.has_mixed_keys {
+        return Err(Refusal::invalid(
+            "a put goes to one partition, but its messages have different hq-key headers, so they could lose their order: send one \
+             put per key, for which publishMany, the HTTP route /batch and an SDK's producer need only one call",
+        ));
+    }
     if options.naming.is_some() && options.key.is_none() {
         options.key = common_key(&batch).map(<[u8]>::to_vec);
     }

@@ -4,8 +4,6 @@
 //! used: the owner waits until it knows that count, and refuses a lower one. So once a lookup has found nothing in a partition, no attempt
 //! through a slower broker can be stored there. The slower broker waits for the new count, and [selects again](Selector::select).
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use hqueue_protocol::key::{is_invented, partition_of_key};
 use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
 
@@ -20,6 +18,8 @@ pub(super) struct Selection {
     pub(super) former: Vec<i16>,
     /// For a named or idempotent put, the partition count by which they were chosen.
     pub(super) among: Option<i16>,
+    /// The put has to be refused, because its messages have different keys and it names no partition.
+    pub(super) has_mixed_keys: bool,
 }
 
 /// What an idempotent put keeps if this broker has selected its partition.
@@ -46,15 +46,22 @@ pub(super) fn select(router: &Router, queue: &Queue, origin: Origin, part: &Publ
     if let Some(naming) = &options.naming {
         let key = options.key.as_deref().or_else(|| common_key(part.batch.as_ref().ok()?));
         let places = queue.places_of_name(&naming.name, key.unwrap_or_default());
-        return Selection { partition: Some(places.home), former: places.former, among: Some(places.among) };
+        return Selection {
+            partition: Some(places.home),
+            former: places.former,
+            among: Some(places.among),
+            has_mixed_keys: false,
+        };
     }
     // The receipt of a repeatable put is stored in the partition of its key, even if that key is invented.
     let is_repeatable = options.idempotency_key.is_some() || options.producer_id.is_some();
     let selects = |key: &&[u8]| is_repeatable || !is_invented(key);
     // A put that another broker has forwarded without a partition must stay here.
-    let batch = part.batch.as_ref().ok().filter(|_| origin == Origin::Client);
-    let in_headers = || header_key(queue, batch?, selects);
-    let Some(key) = options.key.as_deref().or_else(in_headers).filter(selects).or(options.idempotency_key.as_deref()) else {
+    let batch = part.batch.as_ref().ok().filter(|_| origin == Origin::Client && options.key.is_none());
+    let Ok(in_headers) = batch.map_or(Ok(None), |batch| header_key(queue, batch, selects)) else {
+        return Selection { has_mixed_keys: true, ..Selection::default() };
+    };
+    let Some(key) = options.key.as_deref().or(in_headers).filter(selects).or(options.idempotency_key.as_deref()) else {
         return Selection::default();
     };
     match &options.idempotency_key {
@@ -71,7 +78,7 @@ fn select_idempotent(router: &Router, queue: &Queue, key: &[u8], idempotency_key
     let may_be_unrouted = !is_request_key && queue.may_have_keys_from_before(router.started);
     let unrouted = may_be_unrouted.then(|| partition_of_key(idempotency_key, count.unsigned_abs()));
     let former = queue.former_partitions().into_iter().map(among).chain(unrouted).filter(|other| *other != partition);
-    Selection { partition: Some(partition), former: former.collect(), among: Some(count) }
+    Selection { partition: Some(partition), former: former.collect(), among: Some(count), has_mixed_keys: false }
 }
 
 /// The key in the messages' headers, unless they have different ones.
@@ -80,23 +87,15 @@ pub(super) fn common_key(batch: &PutBatch) -> Option<&[u8]> {
     keys.next().filter(|first| keys.all(|key| key == *first))
 }
 
-/// Like [`common_key`] for the keys that `selects` accepts, and warns about different ones.
-fn header_key<'a>(queue: &Queue, batch: &'a PutBatch, selects: impl Fn(&&[u8]) -> bool) -> Option<&'a [u8]> {
+/// The messages of a put have keys that could belong to different partitions.
+struct MixedKeys;
+
+/// Like [`common_key`] for the keys that `selects` accepts.
+fn header_key<'a>(queue: &Queue, batch: &'a PutBatch, selects: impl Fn(&&[u8]) -> bool) -> Result<Option<&'a [u8]>, MixedKeys> {
     let mut keys = batch.keys().filter(selects);
-    let first = keys.next()?;
-    if keys.all(|key| key == first) {
-        return Some(first);
+    let first = keys.next();
+    if keys.all(|key| Some(key) == first) {
+        return Ok(first);
     }
-    if queue.partitions() > 1 && !batch.keys().all(is_invented) {
-        let puts = queue.puts.mixed_keys.fetch_add(1, Relaxed) + 1;
-        if puts.is_power_of_two() {
-            tracing::warn!(
-                queue = %queue.name,
-                puts,
-                event = "put_keys_mixed",
-                "a put has different hq-key headers, so its keys do not select its partition and may lose their order"
-            );
-        }
-    }
-    None
+    if queue.partitions() == 1 || batch.keys().all(is_invented) { Ok(None) } else { Err(MixedKeys) }
 }

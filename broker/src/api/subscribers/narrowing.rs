@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt};
 use hqueue_metadata::SubscriberRecord;
 use hqueue_protocol::filter::Filter;
-use hqueue_protocol::generated::{TFetch, TSkippedMessages};
+use hqueue_protocol::generated::{TErrorCode, TSkippedMessages};
 use tokio::time::{Instant, timeout};
 
 use super::unfinished::{self, CONCURRENT_SNAPSHOTS};
@@ -15,7 +15,7 @@ use crate::catalog::Queue;
 use crate::partition::TopicFilter;
 use crate::peer::calls::{Narrowing, Skipped};
 use crate::peer::{Router, ask_all};
-use crate::reconcile::shown_until;
+use crate::refusal::Refusal;
 use crate::subscription::SubscriptionWorker;
 use crate::time::Moment;
 
@@ -24,14 +24,17 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Leaves another broker the time to send what it has counted so far.
 const READ_TIMEOUT: Duration = Duration::from_millis(1700);
 
-/// Warns in `status` if a pull asks for fewer topics than its subscriber has, since its commits pass the others too.
-pub fn note_pull(queue: &Queue, fetch: &TFetch) {
-    let (Some(name), Some(named @ [_, ..])) = (&fetch.subscriber, fetch.topics.as_deref()) else { return };
-    let Ok(subscription) = queue.subscription(&String::from_utf8_lossy(name)) else { return };
-    if leaves_out(subscription.filter().exact_topics(), named) {
-        let text = "a process pulls fewer topics than the subscriber has, so its commits skip the messages of the others";
-        subscription.reporter().pull_notice.set(Some((text.to_owned(), shown_until())));
+/// Refuses a pull that names fewer topics than its subscriber has. A commit is only a position, so it would pass the others too.
+pub fn check_pull(queue: &Queue, subscriber: &str, own: &TopicFilter, named: &[Vec<u8>]) -> Result<(), Refusal> {
+    if named.is_empty() || !leaves_out(own.exact_topics(), named) {
+        return Ok(());
     }
+    let message = format!(
+        "the pull names fewer topics than subscriber {subscriber} has, so its commits would skip the messages of the others: pull \
+         under another name, or choose the subscriber's topics with `hqueue set_subscriber {} {subscriber} --topic TOPIC`",
+        queue.name
+    );
+    Err(Refusal::new(TErrorCode::WRONG_STATE, message))
 }
 
 /// An empty `filter` means all topics.

@@ -53,7 +53,6 @@ pub struct Reporter {
     pub stored_notice: Notice,
     /// The warning about the messages for which a wider filter came too late.
     pub passed_notice: Notice,
-    pub pull_notice: Notice,
     /// The warning about a job that failed until its task's `expires`.
     pub expiry_notice: Notice,
     /// The warning about a record of waiting messages that was lost.
@@ -82,7 +81,6 @@ impl Reporter {
             stored_notice: Notice::default(),
             passed_notice: Notice::default(),
             record_notice: Notice::default(),
-            pull_notice: Notice::default(),
             expiry_notice: Notice::default(),
             options_notice: Notice::default(),
             seeks: AtomicU64::default(),
