@@ -168,14 +168,14 @@ table! {
         "Let a new message wait this long for others to share its call. That adds latency, and saves CPU time when there are \
          many small calls.";
     "rate-messages" RATE: RATE_MESSAGES,
-        "Deliver at most this many messages per second, or as in 30/m or 100/h. The rest waits in the queue, where it can \
-         expire. Each broker applies the rate separately. 0 means no limit.";
+        "Deliver at most this many messages per second, or as in 30/m or 100/h. The limit holds for the whole cluster, \
+         and the rest waits in the queue. 0 means no limit.";
     "rate-per-key" RATE: RATE_PER_KEY,
         "Deliver the messages of each key at most at this rate, evenly spaced. Other keys continue while one waits. It needs \
          --ordering key. 0 means no limit.";
     "rate-bytes" N: size!(rate_bytes, 0, 4_294_967_295),
-        "Deliver at most this many bytes per second. The rest waits in the queue, where it can expire. Each broker applies the \
-         rate separately. 0 means no limit.";
+        "Deliver at most this many bytes per second. The limit holds for the whole cluster, and the rest waits in the \
+         queue. 0 means no limit.";
     "ordering" WHAT: keywords!(ordering, "partition" => Ordering::Partition, "key" => Ordering::Key; "none" => Ordering::None),
         "Choose which messages are delivered in order. With partition, each partition has one call at a time, and a failing \
          message holds up the rest of it. With key, that applies to each key (the hq-key header), and different keys run in \

@@ -45,6 +45,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
     }
     answer! {
         calls::AwaitMessages => poller.await_local,
+        calls::BorrowTokens => subscriptions.lend_tokens,
         calls::CancelOwnedPuts => delayed_jobs.cancel_local,
         job_calls::ChangeLetters => messages.change_letters,
         job_calls::ChangeOwnedJob => job_changes.change_local,

@@ -21,7 +21,7 @@ use super::json_call::{JsonArgs, Question};
 use super::registration_args::RegistrationArgs;
 use crate::catalog::letter_format::Removal;
 use crate::delayed::NameAction;
-use crate::subscription::{Attempt, AttemptFilter, Evidence, FoundJobs, Interrupted, Trend};
+use crate::subscription::{Amounts, Attempt, AttemptFilter, Evidence, FoundJobs, Interrupted, Loan, Trend};
 
 macro_rules! questions {
     ($($(#[$doc:meta])* $question:ident = $name:literal -> $answer:ty;)*) => { $(
@@ -51,6 +51,7 @@ macro_rules! methods {
 
 questions! {
     AwaitMessages = "awaitMessages" -> Vec<i16>;
+    BorrowTokens = "borrowTokens" -> Option<Loan>;
     /// The answer is the number of messages that were still pending.
     CancelOwnedPuts = "cancelOwnedPuts" -> u64;
     ChangeLetters = "changeLetters" -> ChangedLetters;
@@ -225,6 +226,14 @@ pub struct DelayedMessages {
 pub struct ReadEvidence {
     pub queue: String,
     pub subscriber: String,
+}
+
+/// Tokens of a subscriber's rate limit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BorrowTokens {
+    pub queue: String,
+    pub subscriber: String,
+    pub missing: Amounts,
 }
 
 /// The last hour of a subscriber, a queue or, with neither, all queues.

@@ -58,7 +58,7 @@ fn a_success_on_another_broker_ends_the_failing_state_of_an_idle_one() {
     });
 }
 
-async fn start(ordering: &str) -> (Cluster, Vec<Broker>) {
+pub(super) async fn start(ordering: &str) -> (Cluster, Vec<Broker>) {
     let ((cluster, brokers), host) = (Cluster::start().await, Host::new(10));
     let address = SocketAddr::new(host.ip, 8080);
     let mut arrivals = cluster.switch.listen(&host, address);
@@ -92,14 +92,14 @@ async fn serve_webhook(mut stream: Stream) -> std::io::Result<()> {
     }
 }
 
-async fn put(cluster: &Cluster, partition: i16, status: u16, count: usize) {
+pub(super) async fn put(cluster: &Cluster, partition: i16, status: u16, count: usize) {
     let message = TMessage::new(None, None, b"t".to_vec(), status.to_string().into_bytes(), None);
     let request = TPublishRequest::new(vec![message; count], partition, None, None, None, None, None, None, None, None, None);
     cluster.call::<rpc::Publish>(rpc::PublishArgs { queue_name: "q".into(), request }).await;
 }
 
 /// The subscriber's state and lag.
-async fn state(cluster: &Cluster) -> (String, i64) {
+pub(super) async fn state(cluster: &Cluster) -> (String, i64) {
     let status = cluster.call::<rpc::ListSubscribers>(rpc::ListSubscribersArgs { queue_name: "q".into() }).await.remove(0);
     (status.state.unwrap(), status.lag_messages.unwrap())
 }

@@ -38,6 +38,7 @@ mod many_slots;
 mod memory;
 mod outcomes;
 mod problems;
+mod rates;
 mod scenarios;
 mod seeds;
 mod slots;

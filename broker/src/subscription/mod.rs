@@ -80,6 +80,7 @@ pub use digest::{Behind, Digest};
 #[cfg(test)]
 pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS, JOB_WAKEUPS, TRUSTS_NAMES};
 pub use endpoint::{Owners, Reservations};
+pub use flow::{Amounts, Loan, Supply};
 pub use health::Evidence;
 pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};
 pub use letter::{DeadLetter, DeadLetterBox, LetterCounts, Resolution, RetryLoad};

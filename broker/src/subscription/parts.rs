@@ -67,11 +67,12 @@ pub(super) fn assemble(
     reporter: Arc<Reporter>,
 ) -> Arc<WorkerContext> {
     let group = Arc::new(EndpointGroup::new(&options, Arc::clone(&reporter)));
+    let inquiry = broker.owners.clone().map(|owners| Inquiry::new(owners, Arc::clone(&group), Arc::clone(&reporter)));
     let context = SenderContext {
-        inquiry: broker.owners.clone().map(|owners| Inquiry::new(owners, Arc::clone(&group), Arc::clone(&reporter))),
         group,
         window: Window::new(options.window_messages, options.window_bytes as usize),
-        settings: Settings::new(options).into(),
+        settings: Settings::new(options, inquiry.clone()).into(),
+        inquiry,
         attached: Arc::clone(&broker.attached),
         transports: Arc::clone(&broker.transports),
         budget: Arc::clone(&broker.budget),

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::checkpoint::Checkpointed;
 use super::digest::DigestCell;
 use super::endpoint::{Endpoint, EndpointGroup, EndpointSet, Source};
+use super::flow::{Amounts, Loan};
 use super::gate::Gate;
 use super::health::Evidence;
 use super::letter::LetterCounts;
@@ -250,6 +251,12 @@ impl Subscription {
         let mut evidence = self.group().evidence();
         evidence.settled_partitions = settled_partitions;
         evidence
+    }
+
+    /// Lends tokens of the rate limit to another broker. Returns `None` if there is no such limit.
+    #[must_use]
+    pub fn lend_tokens(&self, missing: Amounts) -> Option<Loan> {
+        Some(self.context.dispatcher.context.settings().limits.rates()?.lend(missing, 1))
     }
 
     /// How many partitions this broker serves, and has learned about from their former owners' workers.

@@ -22,10 +22,10 @@ use crate::api::subscribers::subscriber_records::{SubscriberRecords, already_exi
 use crate::catalog::Queue;
 use crate::memory::limit;
 use crate::peer::SETTLE_TIMEOUT;
-use crate::peer::calls::{Narrowing, ReadEvidence};
+use crate::peer::calls::{BorrowTokens, Narrowing, ReadEvidence};
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
-use crate::subscription::{Evidence, Subscription, is_for_workers};
+use crate::subscription::{Evidence, Loan, Subscription, is_for_workers};
 use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -278,6 +278,13 @@ impl SubscriptionAdmin {
         let ReadEvidence { queue, subscriber } = question;
         let queue = self.broker.registry.get_opening(queue.as_bytes());
         ready(Ok(queue.and_then(|queue| Some(queue.subscription(&subscriber).ok()?.evidence()))))
+    }
+
+    /// Answers at once, and the other broker waits until the loan is due.
+    pub fn lend_tokens(&self, _: RequestContext, question: BorrowTokens) -> Ready<Result<Option<Loan>, Refusal>> {
+        let BorrowTokens { queue, subscriber, missing } = question;
+        let queue = self.broker.registry.get_opening(queue.as_bytes());
+        ready(Ok(queue.and_then(|queue| queue.subscription(&subscriber).ok()?.lend_tokens(missing))))
     }
 
     pub(super) async fn set_paused(&self, queue: &[u8], name: &[u8], paused: bool) -> Result<(), Refusal> {

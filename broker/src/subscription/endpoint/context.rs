@@ -75,8 +75,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn new(options: SubscriptionConfig) -> Arc<Self> {
-        let limits = Limits::new(&options, Instant::now());
+    pub fn new(options: SubscriptionConfig, inquiry: Option<Arc<Inquiry>>) -> Arc<Self> {
+        let limits = Limits::new(&options, inquiry.map(|inquiry| inquiry as _), Instant::now());
         Arc::new(Self { options: Arc::new(options), limits, replaced: CancellationToken::new() })
     }
 }

@@ -1,4 +1,5 @@
-//! Asks the other owners of a queue what they have seen of a subscription. Nothing is sent while every call succeeds.
+//! Asks the other owners of a queue what they have seen of a subscription, and for tokens of its rate limit. Without such a limit,
+//! nothing is sent while every call succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -13,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::group::EndpointGroup;
+use crate::subscription::flow::{Amounts, Lender, Supply};
 use crate::subscription::health::{Evidence, FailureStreak, Place};
 use crate::subscription::report::Reporter;
 use crate::tasks::TaskScope;
@@ -36,6 +38,9 @@ pub trait Owners: Debug + Send + Sync {
 
     /// Returns `None` if the broker does not answer.
     fn ask<'a>(&'a self, broker: &'a str, queue: &'a str, subscriber: &'a str) -> BoxFuture<'a, Option<Evidence>>;
+
+    /// Asks the owner that keeps the subscriber's token buckets.
+    fn request_tokens<'a>(&'a self, queue: &'a str, subscriber: &'a str, missing: Amounts) -> BoxFuture<'a, Supply>;
 }
 
 #[derive(Debug)]
@@ -69,6 +74,12 @@ impl Drop for StreakClaim<'_> {
         if let Some(task) = self.task {
             self.group.with_task_streak(task, FailureStreak::end_claim);
         }
+    }
+}
+
+impl Lender for Inquiry {
+    fn request(&self, missing: Amounts) -> BoxFuture<'_, Supply> {
+        self.owners.request_tokens(&self.reporter.queue, &self.reporter.name, missing)
     }
 }
 

@@ -66,7 +66,7 @@ impl EndpointSet {
                 context.transports.connector(&endpoint.spec, &options, &context.reporter.queue, &context.reporter.name);
             endpoint.reconfigure(connector, &options);
         }
-        let former = std::mem::replace(&mut *context.settings.write(), Settings::new(options));
+        let former = std::mem::replace(&mut *context.settings.write(), Settings::new(options, context.inquiry.clone()));
         former.replaced.cancel();
         self.reroute();
     }

@@ -30,6 +30,7 @@ mod ramp;
 mod rate;
 mod search;
 mod tuning;
+mod wallet;
 mod window;
 
 pub use crate::memory::{CacheAccount, DeliveryBudget, TransitPermit, TransitTurn};
@@ -40,4 +41,5 @@ pub use lookahead::{Lookahead, LookaheadShare};
 pub use policy::{FlowPolicy, ServerPolicy, Slots, StreamPolicy, WebhookPolicy};
 pub use ramp::Ramp;
 pub use tuning::{FlowOptions, Load};
+pub use wallet::{Amounts, Lender, Loan, Supply};
 pub use window::{Room, Window};
