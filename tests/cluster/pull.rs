@@ -106,7 +106,7 @@ fn a_wait_at_another_broker_is_woken_and_ends_with_its_client() {
         assert!(at - put < Duration::from_secs(20), "it was not woken");
     }
     let (mut open, open_there, begun) = (connections(owner), connections(other), requests(owner));
-    let follower = hqueue_tests::Follower::start(other.words(&["poll", "q", "--name", "p", "--wait", "30s"]));
+    let follower = hqueue_tests::Follower::start(other.words(&["poll", "q", "--name", "p", "--from", "latest", "--wait", "30s"]));
     wait("it waits at the owner", PATIENCE, || {
         // The connection of the last fetch may have been counted.
         let now = connections(owner);

@@ -27,7 +27,8 @@ fn the_command_goes_on_where_it_was() {
     let broker = Broker::start();
     broker.create("q", 1);
     broker.put("q", 0, &numbers(0..10));
-    assert!(poll(&broker, &[]).is_empty(), "latest unless said");
+    broker.run(&["add_subscriber", "q", "first"]).text();
+    assert!(poll(&broker, &[]).is_empty(), "a later subscriber starts at latest");
     assert!(poll(&broker, &["--from", "earliest"]).is_empty(), "the name is not new any more");
     broker.run(&["delete_subscriber", "q", "p", "--yes"]).text();
     assert_eq!(poll(&broker, &["--from", "earliest", "--max", "4", "--no-commit"]), numbers(0..4));

@@ -79,7 +79,7 @@ fn explain_after_a_restart() {
     broker.create("q", 1);
     let early = broker.put("q", 0, &["early"])[0];
     let consumer = Consumer::start();
-    broker.run(&["add_subscriber", "q", "late", "--address", &consumer.address()]).text();
+    broker.run(&["add_subscriber", "q", "late", "--from", "latest", "--address", &consumer.address()]).text();
     broker.subscribe("q", "s", &consumer.address(), &[]);
     let id = broker.put("q", 0, &["a"])[0];
     broker.wait_for_no_lag("q", "s");

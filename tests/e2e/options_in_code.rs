@@ -41,7 +41,6 @@ fn a_deployment_changes_the_options_but_a_reconnection_or_a_replacement_does_not
         assert_eq!(attach(&broker, process).unwrap().1.warnings, None);
     }
     assert_eq!(["ordering", "concurrency-per-key", "max-attempts"].map(|name| option(&broker, name)), ["key", "1", "7"]);
-    assert!(!status_warnings(&broker).contains("not in effect"));
 }
 
 #[test]
@@ -50,7 +49,9 @@ fn one_warning_has_the_command_that_applies_the_other_options() {
     broker.create("q", 1);
     broker.run(&["add_subscriber", "q", "s", "--max-attempts", "5", "--retry-max", "2m"]).text();
     deploy(&broker, &[]);
-    let warnings = deploy(&broker, &[("Ordering", "KEY"), ("retry_max", "120s"), ("max-attempts", "7"), ("linger", "1s")]);
+    let options = [("Ordering", "KEY"), ("retry_max", "120s"), ("max-attempts", "7"), ("linger", "1s")];
+    let (_stream, attached) = attach(&broker, request(&options)).unwrap();
+    let warnings = attached.warnings.unwrap();
     let [warning] = &warnings[..] else { panic!("{warnings:?}") };
     assert!(warning.contains("(max-attempts is 5, not 7; ordering is partition, not key)"), "{warning}");
     wait("status has it", PATIENCE, || status_warnings(&broker).contains(warning));

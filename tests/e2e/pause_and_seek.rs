@@ -132,7 +132,7 @@ fn a_call_under_way_at_a_seek_moves_nothing() {
         let options = [("ordering", ordering), ("batch-messages", "10"), ("retry-min", "10ms"), ("retry-max", "10ms")];
         broker.subscribe("q", "s", &consumer.address(), &options);
         wait("a call is under way", PATIENCE, || consumer.call_count() == 1);
-        broker.run(&["seek", "q", "s", &ids[4].to_string()]).text();
+        broker.run(&["seek", "q", "s", &ids[4].to_string(), "--discard-waiting"]).text();
         assert_eq!(broker.subscription("q", "s").lag(), 6, "{ordering}");
         // The hanging call is answered with -1, all others are accepted.
         consumer.answer_all();
@@ -152,7 +152,7 @@ fn a_seek_leaves_trouble_behind() {
     let consumer = Consumer::answering(failing_at(|m: &Message| m.text() == "bad", Answer::Value(-1)));
     broker.subscribe("q", "s", &consumer.address(), &[("retry-min", "10m"), ("retry-max", "1h")]);
     wait("it waits", PATIENCE, || broker.subscription("q", "s").attempts() == 1);
-    broker.run(&["seek", "q", "s", &ids[2].to_string()]).text();
+    broker.run(&["seek", "q", "s", &ids[2].to_string(), "--discard-waiting"]).text();
     wait("it goes on at once", PATIENCE, || consumer.has("b"));
     let status = broker.subscription("q", "s");
     assert_eq!((status.attempts(), status.state(), consumer.values()), (0, "active", vec!["a".to_owned(), "b".to_owned()]));

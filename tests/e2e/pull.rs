@@ -342,7 +342,7 @@ fn topics_are_those_of_the_request_or_of_the_subscriber() {
     let wanted =
         |topics: &[&str], what: TFetch| TFetch { topics: Some(topics.iter().map(|t| t.as_bytes().to_vec()).collect()), ..what };
     assert_eq!(texts(&fetch(&mut gateway, 0, behind("b"))), ["b", "b"]);
-    assert_eq!(texts(&fetch(&mut gateway, 0, wanted(&["c", "a"], behind("b")))), ["a", "c", "a", "c", "c"]);
+    assert_eq!(texts(&fetch(&mut gateway, 0, wanted(&["b", "a"], behind("b")))), ["a", "b", "a", "b"]);
     assert_eq!(texts(&fetch(&mut gateway, 0, wanted(&["a"], from("earliest")))), ["a", "a"]);
     assert_eq!(texts(&fetch(&mut gateway, 0, TFetch { subscriber: Some("b".into()), ..from(&ids[2].to_string()) })), ["b"]);
     // The next fetch begins past what nobody wants, also if that was all.

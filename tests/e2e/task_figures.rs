@@ -18,7 +18,7 @@ fn start(subscriber: &str, options: &[&str]) -> Broker {
 
 #[test]
 fn mixed_batches_are_counted_by_task_and_letters_survive_a_restart() {
-    let mut broker = start("tasks", &[]);
+    let mut broker = start("tasks", &["--ordering", "partition"]);
     put(&broker, 0, &[&["a", "a", "b"].repeat(30)[..], &["bad"]].concat().repeat(3));
     let mut worker = Stream::worker(&broker, "tasks", 2, &["a", "b", "bad", "idle"]);
     let push = worker.pushes().remove(0);

@@ -1,5 +1,6 @@
 //! Commands keep waiting messages, or say how many they skip and how to get them back.
 
+use hqueue_protocol::generated::THQueueAdminServiceSyncClient;
 use hqueue_protocol::key::partition_of_key;
 use hqueue_tests::deferred::{Deferred, run};
 use hqueue_tests::http::Http;

@@ -57,7 +57,7 @@ fn messages_before_the_start_and_those_that_were_delivered_are_not_reported() {
     let consumer = Consumer::start();
     broker.create("q", 1);
     run(&broker, "put q --topic push old");
-    run(&broker, &format!("add_subscriber q s --topic email --topic sms --address {}", consumer.address()));
+    run(&broker, &format!("add_subscriber q s --from latest --topic email --topic sms --address {}", consumer.address()));
     run(&broker, "put q --topic sms delivered");
     broker.wait_for_no_lag("q", "s");
     run(&broker, "set_subscriber q s --topic email");

@@ -34,6 +34,6 @@ fn messages_imported_from_the_log_are_browsed_in_both_orders() {
     assert_eq!(all.len(), 80);
     assert_eq!(http.browse("q", "limit=7"), all);
     assert!(http.browse("q", "limit=7&order=newest").iter().rev().eq(&all));
-    http.post("queues/q/subscribers", json!({"name": "s"}));
+    http.post("queues/q/subscribers", json!({"name": "s", "from": "latest"}));
     assert_eq!(http.get("queues/q/subscribers/s/seek?position=earliest"), json!({"replayed": 80, "skipped": 0, "exact": true}));
 }

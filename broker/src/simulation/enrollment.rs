@@ -182,7 +182,7 @@ fn a_subscriber_gets_either_a_new_consumer_or_a_fixed_address() {
     simulate(seeds(2), async || {
         let (cluster, _brokers) = start().await;
         let set_addresses = async |addresses: Vec<String>| {
-            let changes = TSubscriberChanges { addresses: addresses.into(), ..Default::default() };
+            let changes = TSubscriberChanges::new(addresses, None, None, None, None, None);
             let args = rpc::UpdateSubscriberArgs { queue_name: "q".into(), subscriber: "s".into(), changes };
             cluster.client().call::<rpc::UpdateSubscriber>(&args).await
         };

@@ -58,7 +58,7 @@ def test_explain_takes_a_handle_or_a_receipt(broker, queue):
 
 
 def test_options_in_code_are_validated_and_a_difference_is_logged_once(broker, queue, caplog):
-    add_subscriber(broker)
+    add_subscriber(broker, "--max-attempts", "5")
     with pytest.raises(BrokerError) as raised:
         queue.subscribe_batch("s", print, options={"max-atempts": 3})
     assert raised.value.code is ErrorCode.INVALID

@@ -118,12 +118,14 @@ def test_a_pull_looks_for_added_partitions_before_it_ends(broker, queue, monkeyp
         assert values(messages) == ["added"]
 
 
-def test_the_topics_of_a_pull_replace_those_of_its_subscriber(queue, caplog):
+def test_a_pull_can_add_topics_to_those_of_its_subscriber_but_not_leave_any_out(queue):
     for topic in "ab":
         queue.put(topic, topic)
-    for topics, expected in [("a", "a"), ("b", "b"), ((), "a")]:
-        assert values(queue.pull("s", topics=topics, start="earliest", idle_timeout=0)) == [expected]
-    wait(lambda: caplog.text.count("commits skip") == 1)
+    for topics, expected in [(["a"], ["a"]), (["a", "b"], ["a", "b"]), ((), ["a"])]:
+        assert values(queue.pull("s", topics=topics, start="earliest", idle_timeout=0)) == expected
+    with pytest.raises(hqueue_sdk.BrokerError, match="set_subscriber") as raised:
+        values(queue.pull("s", topics=["b"], idle_timeout=0))
+    assert raised.value.code is ErrorCode.WRONG_STATE
 
 
 def test_a_pull_leaves_a_frozen_broker(broker, queue):

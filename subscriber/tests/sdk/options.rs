@@ -1,4 +1,4 @@
-//! Options in code create a subscriber. Later they are only validated and compared.
+//! Options in code change an existing subscriber, unless they loosen its order.
 
 use std::collections::BTreeMap;
 
@@ -21,20 +21,21 @@ async fn change_the_code(client: HQueue, name: &str, attach: bool) {
         let subscriber = subscriber.ordering(order).option("max-attempts", attempts);
         if attach { subscriber.attach() } else { subscriber }
     };
-    for mut version in [subscriber(DeliveryOrder::Key, "5"), subscriber(DeliveryOrder::None, "7")] {
+    for (order, attempts) in [(DeliveryOrder::Key, "5"), (DeliveryOrder::None, "7")] {
+        let mut version = subscriber(order, attempts);
         version.start().await.unwrap();
         version.stop("test").await;
         let options = stored(&client, name).await;
-        assert_eq!([&options["ordering"], &options["max-attempts"]], ["key", "5"], "{name}");
+        assert_eq!([&options["ordering"], &options["max-attempts"]], ["key", attempts], "{name}");
     }
-    assert_eq!(warnings.containing("max-attempts").len(), 1, "{name}");
+    assert_eq!(warnings.containing("--ordering none").len(), 1, "{name}");
     let error = subscriber(DeliveryOrder::Key, "many").start().await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::Invalid), "{name}");
 }
 
 #[tokio::test]
 #[ignore = "needs ZooKeeper"]
-async fn every_kind_of_subscriber_keeps_its_stored_options_and_reports_a_difference() {
+async fn every_kind_of_subscriber_applies_its_options_or_reports_the_difference() {
     let cluster = Cluster::start(1).await;
     tokio::join!(
         Box::pin(change_the_code(cluster.brokers[0].connect().await, "options-attached", true)),

@@ -13,7 +13,7 @@ const SUBSCRIBER: &str = "queues/q/subscribers/s";
 fn responses_equal_the_json_of_the_command_line() {
     let (broker, http) = start(2);
     let id = broker.put("q", 0, &["a"])[0];
-    http.post("queues/q/subscribers", json!({"name": "s"}));
+    http.post("queues/q/subscribers", json!({"name": "s", "from": "latest"}));
     for (path, command) in [
         ("status", "status"),
         ("queues", "list"),

@@ -155,7 +155,7 @@ impl SubscriptionAdmin {
 
     /// Changes the named options.
     pub async fn set_options(&self, context: RequestContext, args: rpc::SetSubscriberArgs) -> Result<(), Refusal> {
-        let changes = TSubscriberChanges { options: Some(args.options), ..TSubscriberChanges::default() };
+        let changes = TSubscriberChanges::new(None, None, args.options, None, None, None);
         self.update(context, rpc::UpdateSubscriberArgs { queue_name: args.queue_name, subscriber: args.subscriber, changes })
             .await
     }

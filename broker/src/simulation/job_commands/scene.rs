@@ -59,7 +59,7 @@ impl Scene {
 
     pub(super) async fn add_subscriber(&self, position: &str, concurrency_per_key: u8) {
         let concurrency = concurrency_per_key.to_string();
-        let options = [("ordering", "key"), ("keyless", "parallel"), ("history", "ttl"), ("concurrency-per-key", &concurrency)];
+        let options = [("give-up-after", "never"), ("history", "ttl"), ("concurrency-per-key", &concurrency)];
         let spec = TSubscriberSpec {
             name: Some(TASK_SUBSCRIBER.into()),
             start_position: Some(position.into()),

@@ -1,6 +1,5 @@
 package com.etao.hadoop.hbase.queue;
 
-import static com.etao.hadoop.hbase.queue.Fixtures.await;
 import static com.etao.hadoop.hbase.queue.Fixtures.drain;
 import static com.etao.hadoop.hbase.queue.Fixtures.failure;
 import static com.etao.hadoop.hbase.queue.Fixtures.message;
@@ -13,8 +12,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
-import java.io.ByteArrayOutputStream;
-import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -124,30 +121,17 @@ class ReadTest {
   }
 
   @Test
-  void aPullOfFewerTopicsThanItsSubscriberHasIsLogged() throws Exception {
-    Queue queue = BROKER.createQueue("narrow", 1);
-    ByteArrayOutputStream log = new ByteArrayOutputStream();
-    PrintStream standard = System.err;
-    System.setErr(new PrintStream(log, true));
-    try {
-      queue.createPullConsumer(new Subscription("whole", Set.of("a"))).close();
-      queue.createPullConsumer(new Subscription("part", Set.of("a", "b"))).close();
-      queue.createPullConsumer(new Subscription("part", Set.of("a"))).close();
-      await(() -> log.toString().contains("subscriber part of narrow, so its commits skip"));
-      assertFalse(log.toString().contains("whole"));
-    } finally {
-      System.setErr(standard);
-    }
-  }
-
-  @Test
-  void theTopicsOfAPullReplaceThoseOfItsSubscriber() throws Exception {
+  void aPullCanAddTopicsToThoseOfItsSubscriberButNotLeaveAnyOut() throws Exception {
     Queue queue = BROKER.createQueue("filters", 1);
-    queue.put(List.of(new Message("a", "a"), new Message("b", "b")));
-    for (String topic : List.of("a", "b")) {
-      try (PullConsumer pull = queue.createPullConsumer(new Subscription("s", Set.of(topic)).setStart("earliest"))) {
-        assertEquals(topic, pull.next(LONG).getText());
-      }
+    queue.put(List.of(new Message("b", "b"), new Message("a", "a")));
+    try (PullConsumer pull = queue.createPullConsumer(new Subscription("s", Set.of("a")).setStart("earliest"))) {
+      assertEquals("a", pull.next(LONG).getText());
+    }
+    try (PullConsumer pull = queue.createPullConsumer(new Subscription("s", Set.of("a", "b")))) {
+      assertEquals("b", pull.next(LONG).getText());
+    }
+    try (PullConsumer pull = queue.createPullConsumer(new Subscription("s", Set.of("b")))) {
+      failure(Code.WRONG_STATE, () -> pull.next(LONG));
     }
   }
 }
