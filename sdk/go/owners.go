@@ -71,10 +71,11 @@ func (a *attachment) attach(ctx context.Context, address string, limit time.Dura
 		return err
 	}
 	tasks := a.taskList()
+	scheduled := a.scheduledTasks()
 	reservations := a.reservations()
 	a.mutex.Lock()
 	registered := a.machine.Register(time.Now())
-	arguments := a.registration.arguments(a.queue.name, a.owners.queueID, registered, tasks)
+	arguments := a.registration.arguments(a.queue.name, a.owners.queueID, registered, tasks, scheduled)
 	a.mutex.Unlock()
 	attached, err := invoke(ctx, s, a.registration.method, arguments, wire.DecodeAttached)
 	if err != nil {

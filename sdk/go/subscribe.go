@@ -115,7 +115,7 @@ func newConsumerID() string {
 // maxConnections is the limit of a registration's connections. A higher number goes into its slots.
 const maxConnections = 256
 
-func (r registration) arguments(queue, queueID string, jobs worker.Registration, tasks []wire.Task) wire.Fields {
+func (r registration) arguments(queue, queueID string, jobs worker.Registration, tasks []wire.Task, scheduled []string) wire.Fields {
 	fields := append(wire.Fields{}, r.fields...).OptionalString(wire.RegistrationQueueID, queueID).
 		String(wire.RegistrationConnections, strconv.Itoa(min(cmp.Or(r.concurrency, defaultConcurrency), maxConnections))).
 		Flag(wire.RegistrationConnectionsIsDefault, r.concurrency == 0).
@@ -127,7 +127,7 @@ func (r registration) arguments(queue, queueID string, jobs worker.Registration,
 		fields = fields.I32(wire.RegistrationSlots, r.concurrency)
 	}
 	if r.runsTasks {
-		fields = fields.Tasks(wire.RegistrationTasks, tasks)
+		fields = fields.Tasks(wire.RegistrationTasks, tasks).DeclaredSchedules(wire.RegistrationSchedules, scheduled)
 	}
 	return wire.Fields{}.String(wire.AttachArgsQueueName, queue).
 		Struct(wire.AttachArgsRegistration, fields).

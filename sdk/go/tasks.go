@@ -10,6 +10,14 @@ func (a *attachment) taskList() []wire.Task {
 	return a.tasks.List()
 }
 
+// scheduledTasks must be called after taskList, so that an attach never names a task without its schedule.
+func (a *attachment) scheduledTasks() []string {
+	if a.tasks == nil {
+		return nil
+	}
+	return a.tasks.Scheduled()
+}
+
 // logFinal logs an error, because error trackers and alerts ignore warnings.
 func (w *Worker) logFinal(message *Message, err error, trace string) {
 	logger := w.logger()

@@ -1,13 +1,32 @@
 """A schedule in the code belongs to the code."""
 
+import io
+
+import pytest
+from hqueue_sdk import _fields as idl
 from proxy import Proxy
 from service import HOUR, Serve, pending
 from support import Broker, Own, wait
+from wire import decode
 
 
 def store(broker: Broker, task: str, hours: int = 1, key: str | None = None) -> None:
     with broker.connect() as client:
         client.queue("q").put(task, "{}", name=task, key=key or task, every=3600 * hours)
+
+
+@pytest.mark.parametrize("scheduled", [[], [b"report", b"sweep"]], ids=["none", "two"])
+def test_each_attachment_lists_all_schedules_of_the_code(broker: Broker, serve: Serve, proxy: Proxy, scheduled: list[bytes]) -> None:
+    def registrations() -> list[dict[int, object]]:
+        return [decode(io.BytesIO(arguments))[idl.ATTACH_ARGS_REGISTRATION] for arguments in list(proxy.attaches)]
+
+    broker.create_queue("q")
+    rule = f",every={HOUR}" if scheduled else ""
+    serve(proxy.url, "mail", f"report,slots=1{rule}", f"sweep{rule}").work()
+    wait("both attachments", lambda: len({each[idl.REGISTRATION_WORKER_ID] for each in registrations()}) == 2)
+    fields = (idl.DECLARED_SCHEDULE_TOPIC, idl.DECLARED_SCHEDULE_NAME, idl.DECLARED_SCHEDULE_KEY)
+    for registration in registrations():
+        assert registration[idl.REGISTRATION_SCHEDULES] == [dict.fromkeys(fields, task) for task in scheduled]
 
 
 def test_schedules_are_declared_and_stale_ones_are_reported(broker: Broker, serve: Serve) -> None:

@@ -108,6 +108,7 @@ func (r *Registry) newLink(attached chan<- struct{}) *internal.Tasks {
 	return &internal.Tasks{
 		List:         r.currentPolicies,
 		Reservations: r.currentReservations,
+		Scheduled:    r.scheduledTasks,
 		OnAttach:     onAttach,
 		Logger:       r.config.Logger,
 	}

@@ -65,6 +65,17 @@ func (r *Registry) currentHandlers() map[string]*handler {
 	return maps.Clone(r.handlers)
 }
 
+func (r *Registry) scheduledTasks() []string {
+	var names []string
+	for name, h := range r.currentHandlers() {
+		if h != nil && h.schedule != nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // wait returns true when it is time to declare the schedules, and false if the worker stops.
 func (s *scheduler) wait(ctx context.Context, attached <-chan struct{}) bool {
 	var due <-chan time.Time
@@ -81,12 +92,8 @@ func (s *scheduler) wait(ctx context.Context, attached <-chan struct{}) bool {
 
 func (s *scheduler) declareAll(ctx context.Context) error {
 	var failures []error
-	handlers := s.registry.currentHandlers()
-	for _, name := range slices.Sorted(maps.Keys(handlers)) {
-		if handlers[name] == nil || handlers[name].schedule == nil {
-			continue
-		}
-		err := s.registry.untilAnswered(ctx, func() error { return s.declare(ctx, *handlers[name].schedule) })
+	for _, name := range s.registry.scheduledTasks() {
+		err := s.registry.untilAnswered(ctx, func() error { return s.declare(ctx, *s.registry.handlerOf(name).schedule) })
 		switch {
 		case errors.Is(err, hqueue.ErrClosed):
 			return nil

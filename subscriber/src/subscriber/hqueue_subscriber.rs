@@ -250,7 +250,7 @@ impl HQueueSubscriber {
                 "an attached subscriber has no listen address, advertised address or certificate".to_owned(),
             ));
         }
-        let process = self.process.clone().unwrap_or_else(Process::new);
+        let process = self.process.clone().unwrap_or_else(|| Process::new(None));
         let registration = process.identify(self.slots, self.registration());
         let args = AttachArgs { queue_name: self.queue.clone().into_bytes(), registration, consumer_id: consumer_id() };
         let (brokers, credentials, connect_timeout) = self.hqueue.dial_settings();

@@ -6,10 +6,11 @@ use std::num::NonZeroU16;
 use futures_util::future::{join_all, try_join_all};
 use tokio_util::sync::CancellationToken;
 
-use super::SUBSCRIBER;
 use super::connection::Connection;
 use super::dispatch::Dispatcher;
+use super::put::JobPut;
 use super::retry::Wait;
+use super::{SUBSCRIBER, schedules};
 use crate::subscriber::{Process, Slots};
 use crate::{DeliveryOrder, Error, HQueue, HQueueSubscriber, Listeners, Position, SubscriberHealth, Subscription};
 
@@ -23,12 +24,13 @@ impl Attachments {
         client: &HQueue,
         queue: &str,
         dispatcher: Dispatcher,
+        schedules: &[JobPut],
         concurrency: Option<NonZeroU16>,
         options: &BTreeMap<String, String>,
     ) -> Self {
         let without_slots = dispatcher.tasks_without_slots();
         let with_slots = dispatcher.tasks_with_slots();
-        let process = Process::new();
+        let process = Process::new(Some(schedules.iter().map(schedules::to_declared).collect()));
         let listeners = Listeners::one(dispatcher);
         let create = |slots, tasks, limit: Option<NonZeroU16>| {
             let client = limit.into_iter().fold(client.clone(), HQueue::limit_listeners);

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use hqueue_protocol::generated::TDeclaredSchedule;
 use hqueue_protocol::rpc;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -23,6 +24,12 @@ const RESTORE_INTERVAL: Duration = Duration::from_secs(20);
 pub(super) enum Grant {
     Allowed,
     Denied,
+}
+
+/// How a registration names a schedule in the code.
+pub(super) fn to_declared(schedule: &JobPut) -> TDeclaredSchedule {
+    let task = schedule.task;
+    TDeclaredSchedule { topic: Some(task.into()), name: Some(task.to_owned()), key: Some(task.into()) }
 }
 
 /// Fails only for a mistake in the code. A worker that cannot declare its schedules can still run jobs.

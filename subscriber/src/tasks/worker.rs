@@ -151,7 +151,7 @@ impl Worker {
         client.subscribers = Arc::new(Group::of_worker(hung.is_some()));
         let queue = client.queue(&connection.spec.name)?;
         let handled = dispatcher.names();
-        let mut attachments = Attachments::new(&client, queue.name(), dispatcher, limit, &options);
+        let mut attachments = Attachments::new(&client, queue.name(), dispatcher, &schedules, limit, &options);
         let stopping = CancellationToken::new();
         // No further subscriber starts once the worker stops or retires.
         let ending = stopping.child_token();

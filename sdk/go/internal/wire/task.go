@@ -27,3 +27,11 @@ func (t Task) fields() Fields {
 func (f Fields) Tasks(id uint16, tasks []Task) Fields {
 	return f.Structs(id, each(tasks, Task.fields)...)
 }
+
+// DeclaredSchedules appends a list of TDeclaredSchedule, even if it is empty. Each has its task's name as its topic, name and key.
+func (f Fields) DeclaredSchedules(id uint16, tasks []string) Fields {
+	schedule := func(task string) Fields {
+		return Fields{}.String(DeclaredScheduleTopic, task).String(DeclaredScheduleName, task).String(DeclaredScheduleKey, task)
+	}
+	return f.Structs(id, each(tasks, schedule)...)
+}

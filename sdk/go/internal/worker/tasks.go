@@ -24,6 +24,8 @@ type Tasks struct {
 	List func() []wire.Task
 	// Reservations returns the tasks that have their own slots. It only grows.
 	Reservations func() []Reservation
+	// Scheduled returns the tasks for which the code declares a schedule.
+	Scheduled func() []string
 	// OnAttach is called after each successful attach.
 	OnAttach func()
 	// HungError, unless it is nil, makes a hung job end the worker with this error.

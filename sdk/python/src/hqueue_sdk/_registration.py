@@ -3,11 +3,11 @@
 import os
 import re
 import socket
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from datetime import timedelta
 
 from . import _decode, _encode, _fields, _finished, _policy
-from ._encode import BOOL, I32, STRING, STRUCT
+from ._encode import BOOL, I32, STOP, STRING, STRUCT
 from ._errors import Error, ErrorCode, has_code
 from ._filter import Filter
 from ._link import Link
@@ -29,6 +29,13 @@ def option_text(name: object, value: object) -> str:
     return value if isinstance(value, str) else str(value).lower()
 
 
+def _encode_schedules(tasks: Iterable[str]) -> bytes:
+    """A schedule in the code has the name of its task as its topic, name and key."""
+    fields = (_fields.DECLARED_SCHEDULE_TOPIC, _fields.DECLARED_SCHEDULE_NAME, _fields.DECLARED_SCHEDULE_KEY)
+    schedules = [b"".join(_encode.string(field, task) for field in fields) + STOP for task in tasks]
+    return _encode.sequence(_fields.REGISTRATION_SCHEDULES, STRUCT, schedules)
+
+
 class Registration:
     def __init__(self, queue: str, name: str, wanted: Filter, partitions: Iterable[int], start: Position, options: Options) -> None:
         self.queue = queue
@@ -38,6 +45,8 @@ class Registration:
         self.connections_is_default = True
         self.tasks: dict[str, _policy.Policy] | None = None
         """The tasks of a worker. Any thread may add one, and none is changed or removed."""
+        self.scheduled_tasks: Collection[str] | None = None
+        """The tasks for which the worker's code declares a schedule. Any thread may add one, before it adds the task."""
         # TRegistration and TSubscriberSpec have these fields in common, under the same ids.
         self._common = (
             _encode.string(_fields.REGISTRATION_SUBSCRIBER, name)
@@ -102,6 +111,7 @@ class Registration:
             self.filter.conditions(_fields.REGISTRATION_FILTER),
             _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, self.tasks is not None),
             b"" if self.tasks is None else _policy.encode(listed),
+            b"" if self.scheduled_tasks is None else _encode_schedules(list(self.scheduled_tasks)),
             _encode.string(_fields.REGISTRATION_MAIN_WORKER_ID, self._main_worker_id),
             _encode.number(_fields.REGISTRATION_SLOTS, I32, self.connections if self.connections > MAX_CONNECTIONS else None),
         ]

@@ -14,9 +14,11 @@ export interface Policy {
   readonly slots: number | undefined;
   /** The TTask. */
   readonly encoded: Uint8Array;
+  /** The TDeclaredSchedule, if the task has a schedule. */
+  readonly schedule: Uint8Array | undefined;
 }
 
-export function policyOf(name: string, options: TaskOptions<unknown>): Policy {
+export function policyOf(name: string, options: TaskOptions<unknown>, isScheduled: boolean): Policy {
   const { attempts, slots, retryMinMs, retryMaxMs, timeoutMs, expiresMs, missed = "run" } = options;
   if (missed !== "run" && missed !== "skip") throw new TypeError('missed must be "run" or "skip"');
   const task = new Writer()
@@ -31,7 +33,16 @@ export function policyOf(name: string, options: TaskOptions<unknown>): Policy {
   return {
     slots: slots === undefined ? undefined : checkInteger("slots", slots, 1, MAX_CONCURRENCY),
     encoded: new Uint8Array(task.finish()),
+    schedule: isScheduled ? encodeSchedule(name) : undefined,
   };
+}
+
+function encodeSchedule(task: string): Uint8Array {
+  const schedule = new Writer()
+    .data(F.DECLARED_SCHEDULE_TOPIC, task)
+    .data(F.DECLARED_SCHEDULE_NAME, task)
+    .data(F.DECLARED_SCHEDULE_KEY, task);
+  return new Uint8Array(schedule.finish());
 }
 
 function checkTime(name: string, ms: number | undefined): number | undefined {

@@ -101,7 +101,7 @@ export class Tasks {
     const schedule = (cron ?? timeZone ?? everyMs) === undefined ? undefined : { cron, timeZone, everyMs };
     // An invalid name or schedule fails here, and not when the worker starts.
     encodePut("", name, "", schedule ? { ...schedule, name } : {});
-    const policy = policyOf(name, given);
+    const policy = policyOf(name, given, schedule !== undefined);
     if (typeof handler !== "function") throw new TypeError("the handler must be a function");
     const declared = this.declare<Args>(name);
     const convert = (json: object, { message }: TaskContext) => (parse ? parse(json) : (restoreDates(json, message) as Args));

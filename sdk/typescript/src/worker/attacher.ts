@@ -76,7 +76,7 @@ export class Attacher {
   }
 
   async #register(connection: Connection, timeoutMs: number): Promise<Attachment> {
-    const { queue, method, consumerId, workerId, mainWorkerId, concurrency, isDefaultConcurrency, tasks } = this.#subscription;
+    const { queue, method, consumerId, workerId, mainWorkerId, concurrency, isDefaultConcurrency, tasks, schedules } = this.#subscription;
     const registered = this.#jobsToReport();
     const registration = new Writer()
       .raw(this.#subscription.registration)
@@ -88,7 +88,7 @@ export class Attacher {
       .data(F.REGISTRATION_QUEUE_ID, this.#queueId)
       .structs(F.REGISTRATION_RUNNING, registered.running.map(encodeJob));
     if (registered.finished.length > 0) registration.structs(F.REGISTRATION_FINISHED, encodeFinished(registered.finished));
-    if (tasks) registration.structs(F.REGISTRATION_TASKS, tasks);
+    if (tasks) registration.structs(F.REGISTRATION_TASKS, tasks).structs(F.REGISTRATION_SCHEDULES, schedules);
     const taskCount = tasks?.length ?? 0;
     const args = new Writer()
       .data(F.ATTACH_ARGS_QUEUE_NAME, queue)

@@ -100,6 +100,7 @@ export class Driver {
   }
 
   #addTask(task: WorkerTask): void {
+    if (task.schedule) this.#subscription.schedules.push(task.schedule);
     if (task.slots === undefined) this.#subscription.tasks?.push(task.encoded);
     else this.#subscription.reservations.push(task);
     this.#reserveSlots();

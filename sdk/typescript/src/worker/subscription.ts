@@ -45,7 +45,10 @@ export interface Reservation {
   readonly slots: number;
 }
 
-export type WorkerTask = Reservation | { readonly encoded: Uint8Array; readonly slots: undefined };
+/** `schedule` is the task's TDeclaredSchedule. */
+export type WorkerTask = (Reservation | { readonly encoded: Uint8Array; readonly slots: undefined }) & {
+  readonly schedule: Uint8Array | undefined;
+};
 
 /** Plain data, which can be sent to another thread. */
 export interface Subscription {
@@ -61,6 +64,8 @@ export interface Subscription {
   registration: Uint8Array;
   /** The TTasks of these slots, if the worker runs tasks. The stream thread appends those that are defined later. */
   tasks: Uint8Array[] | undefined;
+  /** The TDeclaredSchedules of all tasks. The slot groups share this array. */
+  schedules: Uint8Array[];
   /** The tasks that are waiting for a slot group of their own. */
   reservations: Reservation[];
   concurrency: number;
@@ -95,6 +100,7 @@ export function describeSubscription(queue: string, subscriber: string, options:
     ...newIds(),
     registration: new Uint8Array(registration.fields()),
     tasks: tasks?.filter(({ slots }) => slots === undefined).map(({ encoded }) => encoded),
+    schedules: tasks?.flatMap(({ schedule }) => (schedule ? [schedule] : [])) ?? [],
     reservations: tasks?.filter((task) => task.slots !== undefined) ?? [],
     concurrency,
     isDefaultConcurrency,

@@ -280,6 +280,7 @@ class Tasks:
             sender=sender,
             listener=Listener(self._tasks, self._policies, self._around, runner),
             tasks=self._policies,
+            scheduled_tasks=self._schedules,
             concurrency=concurrency,
             drain_timeout=drain_timeout,
             options=options,

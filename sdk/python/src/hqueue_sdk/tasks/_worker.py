@@ -7,7 +7,7 @@ import itertools
 import queue
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
@@ -44,6 +44,8 @@ class Subscription:
     listener: Callable[[Message], None]
     tasks: dict[str, Policy]
     """Call `Worker.follow_tasks` after adding one."""
+    scheduled_tasks: Collection[str]
+    """The tasks for which the code declares a schedule in this queue."""
     concurrency: int | None
     drain_timeout: float
     options: Options | None
@@ -88,6 +90,7 @@ class Subscription:
             options={"ordering": "key", **(self.options or {})},
         )
         subscriber._registration.tasks = self.tasks
+        subscriber._registration.scheduled_tasks = self.scheduled_tasks
         subscriber._new_job_context = (lambda: None) if self.context_per_thread else self.new_context
         if self.main is not None:
             [(name, policy)] = self.tasks.items()

@@ -106,6 +106,7 @@ def _subscription(worker: Worker, backend: HQueueBackend, queue: str, policies: 
         sender=sender,
         listener=Listener(backend, queue),
         tasks=policies,
+        scheduled_tasks=schedules,
         concurrency=options["concurrency"],
         drain_timeout=options["drain_timeout"],
         options=backend._settings.subscription,

@@ -28,6 +28,8 @@ public final class Subscription {
   int drainTimeoutMs = 30_000;
   /** Null outside the task layer. */
   Map<String, TaskPolicy> tasks;
+  /** The tasks for which the worker's code declares a schedule. */
+  private Set<String> scheduledTasks = Collections.emptySet();
   /** Null unless this describes the slots of one task. */
   String mainWorkerId;
   /** Null unless a hung job stops the subscriber. */
@@ -114,13 +116,14 @@ public final class Subscription {
   }
 
   /**
-   * Takes only the jobs of these tasks, and gives a new subscriber the broker's defaults for tasks. It is public only because
-   * the task layer is another package.
+   * Takes only the jobs of these tasks, and gives a new subscriber the broker's defaults for tasks. {@code scheduled} names the tasks
+   * for which the code declares a schedule. It is public only because the task layer is another package.
    *
    * @hidden
    */
-  public Subscription forTasks(Map<String, TaskPolicy> policies) {
+  public Subscription forTasks(Map<String, TaskPolicy> policies, Set<String> scheduled) {
     tasks = new TreeMap<>(policies);
+    scheduledTasks = new TreeSet<>(scheduled);
     return this;
   }
 
@@ -142,6 +145,7 @@ public final class Subscription {
     copy.topics.addAll(topics);
     copy.filter = filter;
     copy.tasks = tasks;
+    copy.scheduledTasks = scheduledTasks;
     copy.mainWorkerId = mainWorkerId;
     copy.onHungJob = onHungJob;
     copy.partitions.addAll(partitions);
@@ -162,7 +166,7 @@ public final class Subscription {
     Map<String, Subscription> reservations = new TreeMap<>();
     if (tasks != null) {
       tasks.forEach((task, policy) -> policy.slots().ifPresent(slots -> {
-        Subscription reserved = copy().setConcurrency(slots).forTasks(Collections.singletonMap(task, policy));
+        Subscription reserved = copy().setConcurrency(slots).forTasks(Collections.singletonMap(task, policy), scheduledTasks);
         reserved.mainWorkerId = mainId;
         reservations.put(task, reserved);
       }));
@@ -196,7 +200,14 @@ public final class Subscription {
         listed.values().removeIf(policy -> policy.slots().isPresent());
       }
       out.structs(FieldIds.REGISTRATION_TASKS, listed.entrySet(), task -> task.getValue().toWire(task.getKey()));
+      out.structs(FieldIds.REGISTRATION_SCHEDULES, scheduledTasks, Subscription::declaredSchedule);
     }
+  }
+
+  private static Encoder.Fields declaredSchedule(String task) {
+    return out -> out.string(FieldIds.DECLARED_SCHEDULE_TOPIC, task)
+        .string(FieldIds.DECLARED_SCHEDULE_NAME, task)
+        .string(FieldIds.DECLARED_SCHEDULE_KEY, task);
   }
 
   /** Adds the subscriber to the queue, unless it exists. */

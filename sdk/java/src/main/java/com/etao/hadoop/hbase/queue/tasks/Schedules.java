@@ -30,9 +30,10 @@ final class Schedules {
   /** More names than this would make the log line unreadable. */
   private static final int MAX_REPORTED = 20;
 
+  /** The tasks that have a schedule. */
+  final Set<String> scheduled = new TreeSet<>();
   private final Tasks tasks;
   private final Handlers handlers;
-  private final Set<String> scheduled = new TreeSet<>();
   private final List<Job> jobs = new ArrayList<>();
   private final Deque<Job> undeclared = new ArrayDeque<>();
   /** The handle of each schedule when it was last compared. Every declaration and occurrence changes that. */

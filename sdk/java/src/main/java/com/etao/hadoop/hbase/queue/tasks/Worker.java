@@ -165,7 +165,7 @@ public final class Worker implements AutoCloseable {
       return null;
     }
     checkNotStarted();
-    subscription.forTasks(handlers.policies);
+    subscription.forTasks(handlers.policies, schedules.scheduled);
     HQueueSubscriber subscriber = tasks.queue.open().createSubscriber(subscription, Collections.singletonList(handlers));
     startup = new Startup(tasks.queue, subscriber, schedules);
     tasks.workers.add(this);
