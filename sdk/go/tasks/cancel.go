@@ -3,8 +3,6 @@ package tasks
 import (
 	"cmp"
 	"context"
-	"regexp"
-	"sync"
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
@@ -13,12 +11,6 @@ import (
 )
 
 var cancelJob = bridge.CancelJob.(func(context.Context, *hqueue.Queue, string, string) (bool, error))
-
-// jobIDPattern matches the id of a stored, a delayed or a recorded job. A timestamp in milliseconds has 13 digits, which tells an id
-// from a name such as 2027-01-31.
-var jobIDPattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^(\d+-\d{13}-\d+|[[:xdigit:]]{32}(\.\d+)?|` + recordedIDPrefix + `\d+)$`)
-})
 
 // CancelJob cancels an unfinished job, by the JobID of its receipt or message. If the job is running, its context ends.
 // True means that the job is skipped with the reason cancelled, and does not start again. A repeated call is true too. False means that
@@ -45,16 +37,8 @@ func (r *Registry) CancelJob(ctx context.Context, jobID string) (bool, error) {
 // Cancel cancels the delayed job or the schedule with this name and key, and reports whether one was pending. An empty key means the name.
 // It retries like an enqueue. After a lost reply, the result is false if the first try had cancelled the job.
 //
-// To cancel a job by its id, use [Registry.CancelJob]. Cancel logs a warning if it finds nothing and the name looks like an id.
+// To cancel a job by its id, use [Registry.CancelJob].
 func (r *Registry) Cancel(ctx context.Context, name, key string) (bool, error) {
-	wasPending, err := r.cancelNamed(ctx, name, key)
-	if err == nil && !wasPending && jobIDPattern().MatchString(name) {
-		r.logger().Warn("hqueue: Cancel found no job with this name, which looks like a job id. Use CancelJob to cancel by id", "name", name)
-	}
-	return wasPending, err
-}
-
-func (r *Registry) cancelNamed(ctx context.Context, name, key string) (bool, error) {
 	if err := (hqueue.Put{Topic: "cancel", Name: name, Every: time.Second}).Validate(); err != nil {
 		return false, usagef("the name to cancel must have 1 to 255 bytes of UTF-8")
 	}

@@ -99,23 +99,6 @@ func TestCancelJobReportsAnUnknownMethod(t *testing.T) {
 	}
 }
 
-func TestCancelWarnsOfAJobID(t *testing.T) {
-	t.Parallel()
-	jobs, log := newRegistry(testbed.Start(t), hqueue.Config{}, tasks.Config{})
-	send := tasks.Define[mail](jobs, "send")
-	stored := idOf(t, send, "ann", tasks.JobOptions{})
-	delayed := idOf(t, send, "bob", tasks.JobOptions{Name: stored, Delay: time.Hour})
-	for _, step := range []struct {
-		name       string
-		wasPending bool
-		warnings   int
-	}{{"trial", false, 0}, {"2027-01-31", false, 0}, {delayed, false, 1}, {stored, true, 1}, {stored, false, 2}} {
-		if testbed.Must(jobs.Cancel(t.Context(), step.name, "")) != step.wasPending || log.Count("CancelJob") != step.warnings {
-			t.Error(step, log)
-		}
-	}
-}
-
 func TestARecordingCancelsByIDAsABrokerDoes(t *testing.T) {
 	t.Parallel()
 	const unknown = "0-1798773434123-0"

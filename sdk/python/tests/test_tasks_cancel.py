@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import queue
 import threading
-import uuid
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -124,23 +123,3 @@ def test_a_recording_lists_every_id_and_cancels_only_its_own_jobs() -> None:
         assert once.enqueue().duplicate
         assert [tasks.status(job_id).state for job_id in ids] == ["skipped", "unknown"]
     assert (recording.cancelled_jobs, recording.cancelled) == (ids, [])
-
-
-def test_a_cancel_by_name_warns_about_a_job_id(tasks: Tasks, call: Callable[..., bool], caplog: pytest.LogCaptureFixture) -> None:
-    task = tasks.task(mail)
-    for job_id in tasks.enqueue_many_with_ids([task.job(), task.using(delay=3600).job()]):
-        caplog.clear()
-        assert call(tasks, "cancel", job_id) is False
-        [warning] = caplog.records
-        assert warning.levelname == "WARNING"
-        assert job_id in warning.message
-        assert "cancel_job" in warning.message
-
-
-def test_a_cancel_by_name_accepts_other_names_silently(tasks: Tasks, caplog: pytest.LogCaptureFixture) -> None:
-    like_an_id = "0-1700000000000-0"
-    tasks.task(mail).using(name=like_an_id, delay=3600).enqueue()
-    assert tasks.cancel(like_an_id) is True
-    for name in ("trial", "2030-01-04", uuid.UUID(int=17, version=4).hex):
-        assert tasks.cancel(name) is False
-    assert caplog.records == []

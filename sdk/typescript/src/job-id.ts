@@ -6,12 +6,6 @@ const STAMP_HEADER = "hq-delayed";
 /** Captures a handle, the partition within it, and the index of the message in its put. */
 const STAMP = /^([0-9a-f]{12}([0-9a-f]{4})[0-9a-f]{16})(?:\.(\d+))?$/;
 const MAX_INDEX = 2 ** 32 - 1;
-/** It requires a realistic time and partition, so that a date or a UUID does not match. */
-const TYPICAL = /^(\d+-\d{13}-\d+|0[0-9a-f]{11}0[0-9a-f]{19}(\.\d+)?)$/;
-
-export function looksLikeJobId(text: string): boolean {
-  return TYPICAL.test(text);
-}
 
 export function storedJobId(partition: number, id: string): string {
   return `${partition}-${id.replace(":", "-")}`;

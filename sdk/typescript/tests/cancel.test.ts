@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { test, type TestContext } from "node:test";
 import { Client, Tasks } from "hqueue-sdk";
 import { startProxy } from "./proxy";
-import { atEnd, Broker, Lines, until } from "./support";
+import { atEnd, Broker, until } from "./support";
 
 const CANCELLED = ["skipped", "cancelled"];
 const LATER = { delayMs: 3_600_000 };
@@ -73,10 +73,9 @@ test("an argument of the wrong type is refused", async () => {
 
 for (const target of ["broker", "recording"]) {
   const setUp = async (t: TestContext) => {
-    const logger = new Lines();
-    const tasks = new Tasks("jobs", { logger, client: target === "broker" ? (await Broker.start(t)).client() : undefined });
+    const tasks = new Tasks("jobs", { client: target === "broker" ? (await Broker.start(t)).client() : undefined });
     if (target === "recording") tasks.record();
-    return { logger, tasks, mail: tasks.declare("mail") };
+    return { tasks, mail: tasks.declare("mail") };
   };
 
   test(`a cancel can be repeated, and frees the name (${target})`, async (t) => {
@@ -93,18 +92,5 @@ for (const target of ["broker", "recording"]) {
     const { jobId } = await mail.enqueue(undefined, { name: "yearly", cron: "@yearly" });
     await assert.rejects(tasks.cancelJob(jobId), { code: "WRONG_STATE" });
     assert.equal(await tasks.cancel({ name: "yearly" }), true);
-  });
-
-  test(`a cancel by name warns only if it finds nothing under a job id (${target})`, async (t) => {
-    const { logger, tasks, mail } = await setUp(t);
-    const likeAnId = { name: "0-1700000000000-0" };
-    await mail.enqueue(undefined, { ...likeAnId, ...LATER });
-    assert.equal(await tasks.cancel(likeAnId), true);
-    for (const name of ["trial", "2030-01-04", "00000000000040008000000000000011"]) assert.equal(await tasks.cancel({ name }), false);
-    assert.deepEqual(logger.with("cancelJob"), []);
-    for (const name of await tasks.enqueueManyWithIds([mail.job(), mail.job(undefined, LATER)])) {
-      assert.equal(await tasks.cancel({ name }), false);
-      assert.match(logger.with(name).join(), /Use cancelJob/);
-    }
   });
 }

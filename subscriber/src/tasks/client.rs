@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use hqueue_protocol::JobId;
 use hqueue_protocol::stored::Naming;
 use serde::Serialize;
 
@@ -15,8 +14,6 @@ use crate::{Error, HQueue, JobStatus, Published, Queue};
 
 /// The broker's limit.
 const MAX_WINDOW: Duration = Duration::from_secs(24 * 3600);
-/// A date such as 2026-03-29 has the form of a job id, but its middle part is far below any time after 1973.
-const LEAST_TIMESTAMP: i64 = 100_000_000_000;
 
 /// The jobs of one queue. Clones share the connection, and their concurrent enqueues on one runtime share writes.
 ///
@@ -128,25 +125,13 @@ impl Tasks {
     ///
     /// If a reply is lost and the job comes due meanwhile, the answer is unknown, and this fails. To cancel a job by its id, use
     /// [`cancel_job`](Self::cancel_job).
-    ///
-    /// It logs a warning if it finds nothing and the name looks like a job id.
     pub async fn cancel(&self, name: &str, key: Option<&str>) -> Result<bool, Error> {
         let stored_key = key_of_name(name, key);
         Naming::check_name(name, stored_key.as_bytes()).map_err(Error::Invalid)?;
-        let was_pending = match &self.recording {
-            Some(recording) => recording.cancel(name, key),
-            None => Box::pin(self.connection.cancel(name, stored_key)).await?,
-        };
-        if !was_pending && self.looks_like_job_id(name) {
-            tracing::warn!(queue = self.queue_name(), name, "no pending job has this name; to cancel by job id, use cancel_job");
+        match &self.recording {
+            Some(recording) => Ok(recording.cancel(name, key)),
+            None => Box::pin(self.connection.cancel(name, stored_key)).await,
         }
-        Ok(was_pending)
-    }
-
-    fn looks_like_job_id(&self, name: &str) -> bool {
-        let is_date = |job: &JobId| matches!(job, JobId::Stored { id, .. } if id.timestamp < LEAST_TIMESTAMP);
-        let is_recorded = self.recording.as_ref().is_some_and(|recording| recording.has_job(name));
-        is_recorded || name.parse::<JobId>().is_ok_and(|job| !is_date(&job))
     }
 
     /// Cancels the scheduled, queued, running or retrying job with this [id](Published::job_id). A running job is interrupted.

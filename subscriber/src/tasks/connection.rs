@@ -112,10 +112,15 @@ impl Connection {
             }
         };
         let cancel = |attempt: Attempt| async move {
-            attempt.call(self.admin(attempt).await?.cancel_named(&self.spec.name, name, key)).await
+            match attempt.call(self.admin(attempt).await?.cancel_named(&self.spec.name, name, key)).await {
+                Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(false),
+                cancelled => cancelled,
+            }
         };
-        let Some(pending) = retry.run(find).await? else { return Ok(false) };
+        let pending = retry.run(find).await?;
+        // The call is made even if nothing is pending, because the broker may refuse the name.
         let cancelled = retry.run(cancel).await?;
+        let Some(pending) = pending else { return Ok(cancelled) };
         match retry.uncertain {
             Some(error) if !cancelled && may_have_ended(&pending) => Err(error),
             Some(_) => Ok(true),

@@ -142,10 +142,6 @@ impl Recording {
         JobStatus { job_id: job_id.to_owned(), state, reason, ..JobStatus::default() }
     }
 
-    pub(super) fn has_job(&self, job_id: &str) -> bool {
-        self.0.lock().states.contains_key(job_id)
-    }
-
     pub(super) fn cancel_job(&self, job_id: &str) -> Result<bool, Error> {
         let mut calls = self.0.lock();
         match calls.states.get(job_id) {

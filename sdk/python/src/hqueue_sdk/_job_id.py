@@ -5,12 +5,6 @@ import re
 STAMP_HEADER = "hq-delayed"
 _STAMP = re.compile(rb"(?P<handle>[0-9a-f]{12}(?P<partition>[0-9a-f]{4})[0-9a-f]{16})(?:\.0*(?P<index>[0-9]{1,10}))?")
 _MAX_INDEX = 2**32 - 1
-_TYPICAL = re.compile(r"[0-9]+-[0-9]{13}-[0-9]+|0[0-9a-f]{11}0[0-9a-f]{19}(\.[0-9]+)?")
-"""It requires a realistic time and partition, so that a date or a UUID does not match."""
-
-
-def looks_like_one(text: object) -> bool:
-    return isinstance(text, str) and _TYPICAL.fullmatch(text) is not None
 
 
 def of_stored(partition: int, timestamp: int, sequence: int) -> str:

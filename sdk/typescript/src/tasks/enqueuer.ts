@@ -2,9 +2,7 @@
 
 import { checkNumber } from "../check";
 import { DEFAULT_TIMEOUT_MS } from "../client";
-import { looksLikeJobId } from "../job-id";
 import type { JobStatus } from "../job-status";
-import type { Log } from "../log";
 import type { Data } from "../message";
 import type { CallOptions } from "../net/link";
 import { checkOptions } from "../options";
@@ -53,14 +51,12 @@ export class Enqueuer {
   recorder: Recorder | undefined;
   readonly #queue: string;
   readonly #sender: () => Sender;
-  readonly #log: Log;
   readonly #timeoutMs: number;
 
   /** `sender` is called only when a broker is needed. */
-  constructor(queue: string, sender: () => Sender, log: Log, timeoutMs = DEFAULT_TIMEOUT_MS) {
+  constructor(queue: string, sender: () => Sender, timeoutMs = DEFAULT_TIMEOUT_MS) {
     this.#queue = queue;
     this.#sender = sender;
-    this.#log = log;
     this.#timeoutMs = checkTimeout(timeoutMs);
   }
 
@@ -96,13 +92,7 @@ export class Enqueuer {
   }
 
   async cancel(name: string, key: Data | undefined, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<boolean> {
-    const { recorder } = this;
-    const call = recorder?.cancel(name, key) ?? this.pending.track(this.#sender().cancel(name, key, checkTimeout(timeoutMs), signal));
-    const wasPending = await call;
-    if (!wasPending && (looksLikeJobId(name) || recorder?.hasJob(name))) {
-      this.#log.write("warn", `nothing was cancelled: cancel takes a name, but "${name}" looks like a job id. Use cancelJob`);
-    }
-    return wasPending;
+    return this.recorder?.cancel(name, key) ?? this.pending.track(this.#sender().cancel(name, key, checkTimeout(timeoutMs), signal));
   }
 
   async cancelJob(jobId: string, subscriber: string, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<boolean> {

@@ -92,16 +92,12 @@ export class Recorder {
     return this.#pending.delete(slot);
   }
 
-  hasJob(jobId: string): boolean {
-    return this.#isCancelled.has(jobId);
-  }
-
   cancelJob(jobId: string): boolean {
     if (this.#schedules.has(jobId) && [...this.#pending.values()].includes(jobId)) {
       throw new HQueueError("WRONG_STATE", `job ${jobId} is the next run of a schedule: cancel the schedule by its name`);
     }
     this.cancelledJobs.push(jobId);
-    if (!this.hasJob(jobId)) return false;
+    if (!this.#isCancelled.has(jobId)) return false;
     this.#isCancelled.set(jobId, true);
     for (const [slot, handle] of this.#pending) {
       if (handle === jobId) this.#pending.delete(slot);

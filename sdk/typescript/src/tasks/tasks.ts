@@ -71,7 +71,7 @@ export class Tasks {
     this.#options = checkOptions("Tasks", options);
     checkInteger("dedupWindowMs", options.dedupWindowMs ?? MIN_DEDUP_WINDOW_MS, MIN_DEDUP_WINDOW_MS, MAX_DEDUP_WINDOW_MS);
     this.#log = new Log(options.logger);
-    this.#enqueuer = new Enqueuer(queue, () => this.#sender(), this.#log, options.timeoutMs);
+    this.#enqueuer = new Enqueuer(queue, () => this.#sender(), options.timeoutMs);
   }
 
   /** The queue, for `explain` and `lag`. */
@@ -156,7 +156,7 @@ export class Tasks {
   /**
    * Cancels a named job or a schedule, and returns whether it was pending. Without a key, the name is the key.
    *
-   * To cancel by id, use `cancelJob`. If this call finds nothing and the name looks like a job id, it logs a warning.
+   * To cancel by id, use `cancelJob`.
    */
   async cancel(job: { name: string; key?: Data | undefined }, options: CallOptions = {}): Promise<boolean> {
     if (typeof job === "string") throw new TypeError("cancel takes { name, key }. To cancel a job by its id, use cancelJob");

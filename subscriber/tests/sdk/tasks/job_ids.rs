@@ -9,7 +9,6 @@ use hqueue::{ErrorCode, IfPending, JobState};
 use tokio::sync::Notify;
 
 use super::{GREET, Greeting, HOUR, REPORT, greeting, stored};
-use crate::support::log::Warnings;
 use crate::support::lossy::Lossy;
 use crate::support::{Broker, consumed};
 
@@ -117,27 +116,5 @@ async fn a_running_job_is_interrupted() {
     };
     worker.unwrap().run(cancel).await.unwrap();
     assert_eq!(tasks.status(&job).await.unwrap().state, JobState::Skipped);
-    broker.stop().await;
-}
-
-#[tokio::test]
-async fn a_job_id_in_place_of_a_name_causes_a_warning() {
-    const QUEUE: &str = "tasks-id-as-name";
-    const HEXADECIMAL_NAME: &str = "018bcfe5680000030000000000000007";
-    let warnings = Warnings::of_queue(QUEUE);
-    let mut broker = Broker::start().await;
-    let tasks = Tasks::with_client(QUEUE, &broker.connect().await);
-    let later = JobOptions::new().delay(HOUR);
-    tasks.enqueue_with(&REPORT, &(), &later.clone().name(HEXADECIMAL_NAME)).await.unwrap();
-    for (name, was_pending) in [(HEXADECIMAL_NAME, true), ("trial", false), ("2026-03-29", false)] {
-        assert_eq!(tasks.cancel(name, None).await, Ok(was_pending));
-    }
-    assert_eq!(warnings.containing("cancel_job"), [""; 0]);
-
-    for options in [JobOptions::new(), later] {
-        let job = tasks.enqueue_with(&REPORT, &(), &options).await.unwrap().job_id();
-        assert_eq!(tasks.cancel(&job, None).await, Ok(false));
-    }
-    assert_eq!(warnings.containing("cancel_job").len(), 2);
     broker.stop().await;
 }

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Sequenc
 from datetime import timedelta
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
-from .. import _job_id
 from .._blocking import Client, Queue
 from .._health import State
 from .._job_status import JobStatus
@@ -14,7 +13,6 @@ from .._message import Data
 from .._policy import Missed, Policy
 from .._registration import Options
 from .._subscriber import DEFAULT_CONCURRENCY
-from .._threads import logger
 from . import _bulk, _schedules
 from ._arguments import Arguments
 from ._async_runner import AsyncRunner
@@ -202,24 +200,13 @@ class Tasks:
         """Cancels the delayed job or the schedule with this `name` and `key`, and returns whether one was pending.
 
         If a reply was lost, the result is that of the retry, which is False if the first try had cancelled the job.
-        To cancel a job by its id, use `cancel_job`. If nothing is pending and the name looks like a job id, this logs a warning.
+        To cancel a job by its id, use `cancel_job`.
         """
-        was_pending = self._outlet.target.cancel(name, key)
-        if not was_pending:
-            self._warn_if_job_id(name)
-        return was_pending
+        return self._outlet.target.cancel(name, key)
 
     async def acancel(self, name: str, *, key: Data | None = None) -> bool:
         """Like `cancel`, for async code. It uses no thread while it waits."""
-        was_pending = await self._outlet.target.acancel(name, key)
-        if not was_pending:
-            self._warn_if_job_id(name)
-        return was_pending
-
-    def _warn_if_job_id(self, name: str) -> None:
-        recorder = self._outlet.recorder
-        if _job_id.looks_like_one(name) or (recorder is not None and name in recorder.statuses):
-            logger.warning("nothing was cancelled: cancel takes a name, but %r looks like a job id. Use cancel_job or acancel_job", name)
+        return await self._outlet.target.acancel(name, key)
 
     def cancel_job(self, job_id: str | None) -> bool:
         """Cancels a scheduled, queued, retrying or running job. A running one is interrupted, but a blocking function may go on.

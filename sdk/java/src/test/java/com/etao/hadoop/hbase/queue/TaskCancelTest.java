@@ -112,21 +112,6 @@ class TaskCancelTest {
   }
 
   @Test
-  void cancelByNameWarnsOfAJobId() throws Exception {
-    String stored = enqueue("a", new JobOptions());
-    String delayed = enqueue("b", new JobOptions().setName(stored).setDelay(HOUR));
-    try (CapturedLog log = new CapturedLog()) {
-      assertFalse(tasks.cancel("trial"));
-      assertFalse(tasks.cancel("2027-01-31"));
-      assertFalse(tasks.cancel(delayed));
-      assertTrue(tasks.cancel(stored));
-      assertEquals(1, log.linesWith("cancelJob").size());
-      assertFalse(tasks.cancel(stored));
-      assertEquals(2, log.linesWith("cancelJob").size());
-    }
-  }
-
-  @Test
   void aRecordingCancelsByIdAsABrokerDoes() throws Exception {
     cancelEachKind();
     Recording recording = tasks.record();

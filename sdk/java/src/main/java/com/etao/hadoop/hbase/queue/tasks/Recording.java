@@ -21,7 +21,7 @@ import java.util.Map;
  */
 public final class Recording implements AutoCloseable {
   /** Starts the placeholder that a recorded job has as its id. */
-  static final String ID_PREFIX = "recorded-";
+  private static final String ID_PREFIX = "recorded-";
 
   /** A call of {@link Tasks#cancel}. */
   public static final class Cancellation {

@@ -11,7 +11,6 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
-import java.util.regex.Pattern;
 
 /**
  * The tasks of one queue. Define them here, enqueue them with {@link Task#enqueue}, and run them with a {@link Worker}. Thread-safe.
@@ -39,9 +38,6 @@ import java.util.regex.Pattern;
  * }</pre>
  */
 public final class Tasks implements Closeable {
-  /** The id of a stored, a delayed or a recorded job. A timestamp in milliseconds has 13 digits, which tells an id from a name such as 2027-01-31. */
-  private static final Pattern JOB_ID = Pattern.compile("\\d+-\\d{13}-\\d+|\\p{XDigit}{32}(\\.\\d+)?|" + Recording.ID_PREFIX + "\\d+");
-
   final JsonCodec codec;
   final boolean lossyArguments;
   final JobQueue queue;
@@ -138,19 +134,14 @@ public final class Tasks implements Closeable {
 
   /**
    * Cancels the job or schedule with this name and key, and retries as an enqueue does. When it returns, none is pending.
-   * To cancel a job by its id, use {@link #cancelJob}. This method logs a warning if it finds nothing and the name looks like an id.
+   * To cancel a job by its id, use {@link #cancelJob}.
    *
    * @return true if one was pending. If a reply was lost, it can be false although an earlier try has cancelled the job.
    */
   public boolean cancel(String name, String key) throws HQueueException {
     String actualKey = Limits.keyOfNamed(name, key);
     Recording current = recording.get();
-    boolean wasPending = current != null ? current.cancel(name, actualKey) : queue.cancel(name, actualKey);
-    if (!wasPending && JOB_ID.matcher(name).matches()) {
-      WorkerLog.warn(Tasks.class, "cancel found no job named " + name + " in queue " + queue.name
-          + ", and that name looks like a job id. Use cancelJob to cancel by id");
-    }
-    return wasPending;
+    return current != null ? current.cancel(name, actualKey) : queue.cancel(name, actualKey);
   }
 
   /**

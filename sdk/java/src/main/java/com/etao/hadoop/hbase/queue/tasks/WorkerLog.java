@@ -11,11 +11,7 @@ final class WorkerLog {
   private WorkerLog() {}
 
   static void warn(String text) {
-    warn(Worker.class, text);
-  }
-
-  static void warn(Class<?> source, String text) {
-    LoggerFactory.getLogger(source).warn(text);
+    LOG.warn(text);
     printIfUnbound("WARN", text);
   }
 
