@@ -40,8 +40,8 @@ func (w *Worker) addAttachment(registration registration, concurrency int) *atta
 		cancels:         map[*worker.Job]context.CancelFunc{},
 		owners:          owners{ledTo: map[string]string{}, seeking: map[string]bool{}, pausedUntil: map[string]time.Time{}},
 	}
-	if w.tasks != nil && w.tasks.HungError != nil {
-		a.machine.RetireWhenHung()
+	if w.tasks != nil {
+		a.machine.RetireAfterHangs(w.tasks.HangsToRetire)
 	}
 	if w.isRetiring {
 		a.machine.Retire()

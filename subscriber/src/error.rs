@@ -40,6 +40,9 @@ pub enum Error {
     /// The producer was closed, or dropped with unsent messages.
     #[error("the producer is closed")]
     Closed,
+    /// A [worker](crate::tasks::Worker::run) has stopped, because hung jobs left it no way to run others.
+    #[error("jobs were given up and have not returned; restart the process")]
+    Hung,
 }
 
 /// Why a broker rejected a request.
@@ -80,7 +83,7 @@ impl Error {
         match self {
             Self::Refused { code, .. } => matches!(code, ErrorCode::Offline | ErrorCode::NoSpace | ErrorCode::Busy),
             Self::Unreachable(_) | Self::Unknown(_) | Self::NotSent(_) => true,
-            Self::Invalid(_) | Self::Protocol(_) | Self::Listen { .. } | Self::Closed => false,
+            Self::Invalid(_) | Self::Protocol(_) | Self::Listen { .. } | Self::Closed | Self::Hung => false,
         }
     }
 
@@ -119,7 +122,7 @@ impl Error {
             }
             Self::Unknown(_) | Self::NotSent(_) | Self::Protocol(_) => true,
             // All were tried, or it was no broker's doing.
-            Self::Unreachable(_) | Self::Invalid(_) | Self::Listen { .. } | Self::Closed => false,
+            Self::Unreachable(_) | Self::Invalid(_) | Self::Listen { .. } | Self::Closed | Self::Hung => false,
         }
     }
 

@@ -160,7 +160,7 @@ class Service:
             self._tasks.run(concurrency=concurrency, options=options)
         except hqueue_sdk.Error as error:
             print(error, file=sys.stderr)
-            say("fatal", code(error))
+            say("fatal", "HUNG" if isinstance(error, hqueue_sdk.HungError) else code(error))
             os._exit(1)
 
 

@@ -17,7 +17,10 @@ const (
 	repeatLogAfter = 30 * time.Second
 )
 
-// ErrHung ends a worker that has [RunOptions.EndWhenHung].
+// ErrHung ends a worker when hung jobs fill its shared slots or those of a task. Exit then, so that a supervisor restarts the process.
+//
+// The worker first takes jobs until those that were running at that moment have ended, and then drains. DrainTimeout cuts off a job
+// only once the worker is told to stop.
 var ErrHung = errors.New("a job was given up and has not returned")
 
 // RunOptions are the settings of a worker. The first three fields are as in [hqueue.SubscribeOptions].
@@ -28,8 +31,7 @@ type RunOptions struct {
 	Options map[string]string
 	// DrainTimeout is how long running jobs get once the worker stops. The default is 30 seconds.
 	DrainTimeout time.Duration
-	// EndWhenHung makes Run return [ErrHung] after a job hangs, so that a supervisor can restart the process. The worker takes jobs until
-	// those that were running at the hang have ended, and drains then. DrainTimeout cuts off a job only once the worker is told to stop.
+	// EndWhenHung makes the first hung job end Run with [ErrHung], although other slots are free.
 	EndWhenHung bool
 }
 
@@ -43,7 +45,7 @@ type running struct {
 
 // Run declares the schedules, and runs jobs until the context ends or Close is called. Then it drains, and returns like
 // [hqueue.Worker.Wait]. It waits for a broker that is unreachable, but returns a permanent error, such as an invalid option or a
-// denied grant, at once.
+// denied grant, at once. Hung jobs can end it with [ErrHung].
 func (r *Registry) Run(ctx context.Context, options RunOptions) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -68,7 +70,7 @@ func (r *Registry) Run(ctx context.Context, options RunOptions) error {
 	attached := make(chan struct{}, 1)
 	link := r.newLink(attached)
 	if options.EndWhenHung {
-		link.HungError = ErrHung
+		link.HangsToRetire = 1
 	}
 	var worker *hqueue.Worker
 	err = r.untilAnswered(ctx, func() (err error) {
@@ -110,6 +112,8 @@ func (r *Registry) newLink(attached chan<- struct{}) *internal.Tasks {
 		Reservations: r.currentReservations,
 		Scheduled:    r.scheduledTasks,
 		OnAttach:     onAttach,
+		HangsToRetire: internal.MaxConcurrency,
+		HungError: ErrHung,
 		Logger:       r.config.Logger,
 	}
 }

@@ -89,3 +89,17 @@ def test_in_process_loads_the_application_once(hqueue_broker, tmp_path):
         finally:
             worker.terminate()
     assert worker.returncode == 0
+
+
+def test_in_process_ends_when_hung_jobs_fill_its_slots(hqueue_broker, tmp_path):
+    policy = "TASKS['default'].setdefault('OPTIONS', {})['policies'] = {'shop.mail': {'timeout': 1}}"
+    (tmp_path / "settings.py").write_text(SETTINGS.partition("os.chdir")[0] + policy)
+    (tmp_path / "shop.py").write_text(SHOP)
+    # Opening this file blocks until somebody reads it.
+    os.mkfifo(tmp_path / "sent")
+    hqueue_broker.create_queue("default")
+    hqueue_broker.run("put", "default", "--topic", "shop.mail", "--header", "django-task-id=sent", '{"to": "ann"}')
+    command = [sys.executable, "-m", "django", "hqueue_worker", "--settings", "settings", "--in-process", "--concurrency", "1"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    assert done.returncode == 1
+    assert "CommandError: the worker has stopped, because jobs were given up" in done.stderr

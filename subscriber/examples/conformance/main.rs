@@ -234,10 +234,11 @@ fn parse(line: &str) -> Result<(Target, NewMessage, String), Error> {
     Ok((target, NewMessage::new(topic.to_owned(), value.to_owned()), value.to_owned()))
 }
 
-/// `NotFound` becomes `NOT_FOUND`. An error without a code of the IDL becomes `CLIENT`.
+/// `NotFound` becomes `NOT_FOUND`. An error without a code of the IDL becomes `HUNG` or `CLIENT`.
 fn code(error: &Error) -> String {
     let code = error.code().filter(|code| *code != ErrorCode::Unsupported);
-    let name = code.map_or_else(|| "Client".to_owned(), |code| format!("{code:?}"));
+    let name_without_code = if *error == Error::Hung { "Hung" } else { "Client" };
+    let name = code.map_or_else(|| name_without_code.to_owned(), |code| format!("{code:?}"));
     let words = name.chars().flat_map(|c| c.is_uppercase().then_some('_').into_iter().chain([c.to_ascii_uppercase()]));
     words.skip(1).collect()
 }

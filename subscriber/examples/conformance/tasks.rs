@@ -44,10 +44,7 @@ pub async fn run(queue: &str, declarations: &[&str]) -> Result<(), Error> {
             return worker.run(input_ended.cancelled()).await;
         }
         match worker.run_supervised(input_ended.cancelled()).await {
-            Err(RunError::Hung) => {
-                println!("fatal HUNG");
-                std::process::exit(1)
-            }
+            Err(RunError::Hung) => Err(Error::Hung),
             Err(RunError::Failed(error)) => Err(error),
             other => other.map_err(invalid),
         }

@@ -54,7 +54,7 @@ pub(super) struct Consumer {
     pub(super) overdue: Overdue,
     pub(super) orphans: Mutex<Orphans>,
     pub(super) calls: TaskTracker,
-    /// Present if a hung job ends the worker.
+    /// Present in a task worker, which hung jobs can end.
     pub(super) supervised: Option<Jobs>,
 }
 
@@ -133,7 +133,7 @@ impl Consumer {
     /// The answer to the retry of a hung job. It costs an attempt, unless the worker is ending, so that the next process can run the job.
     pub(super) fn decline_retry_of_hung(&self, message: &Message, delivery: &Delivery) -> ConsumeError {
         let reason = "an earlier run of this job was given up and has not returned";
-        if self.supervised.is_some() {
+        if self.supervised.as_ref().is_some_and(Jobs::is_retiring) {
             return ConsumeError::retry_after(reason, HUNG_RETRY_AFTER);
         }
         let error = ConsumeError::failed(reason);

@@ -193,7 +193,7 @@ impl HQueueSubscriber {
         let monitor = Monitor::new(self.queue.clone(), name.clone(), self.health(), self.hqueue.callback.clone());
         // Any other listener that outlasts its cancellation is blocking a thread of the runtime.
         let threads = if self.listeners.has_threads { usize::MAX } else { Handle::current().metrics().num_workers() };
-        monitor.watch(Hung::new(threads, self.hqueue.limit.clone(), self.hqueue.subscribers.hung.clone()));
+        monitor.watch(Hung::new(threads, self.hqueue.limit.clone(), Arc::clone(&self.hqueue.subscribers.hangs)));
         let running = Running::new(consumer, monitor, &self.hqueue.subscribers);
         match self.register(&running).await {
             Ok(bound) => {

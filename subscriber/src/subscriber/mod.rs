@@ -36,6 +36,7 @@ pub use self::health::{SubscriberHealth, SubscriberState};
 pub use self::hqueue_subscriber::HQueueSubscriber;
 pub(crate) use self::hub::Hub;
 pub(crate) use self::limit::Limit;
+pub(crate) use self::hung::{EndAt, GroupHangs};
 pub(crate) use self::process::{Process, Slots};
 pub(crate) use self::running::Group;
 pub use self::sequencer::DeliveryOrder;

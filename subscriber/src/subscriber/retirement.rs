@@ -1,4 +1,4 @@
-//! Ends a supervised worker after a job hangs, without cutting off a healthy one.
+//! Ends a task worker after jobs hang, without cutting off a healthy one.
 //!
 //! The process cannot be replaced while the jobs that were running at the hang go on, so it keeps taking others until those have ended.
 //! It then leaves, and waits for the rest. Nothing here uses the runtime's timers, because hung jobs may block the threads that drive them.
@@ -21,22 +21,38 @@ const BLOCKED_AFTER: Duration = Duration::from_secs(5);
 /// A running job, as the token that is cancelled if it is given up.
 type Job = Weak<CancellationToken>;
 
-/// The running jobs of a supervised worker.
-#[derive(Debug, Default)]
-pub(super) struct Jobs(Mutex<Vec<Job>>);
+/// The running jobs of a task worker.
+#[derive(Debug)]
+pub(super) struct Jobs {
+    started: Mutex<Vec<Job>>,
+    retiring: CancellationToken,
+}
 
 impl Jobs {
+    pub(super) fn new(retiring: CancellationToken) -> Self {
+        Self { started: Mutex::default(), retiring }
+    }
+
+    pub(super) fn is_retiring(&self) -> bool {
+        self.retiring.is_cancelled()
+    }
+
     /// The job counts as running until the result is dropped.
     pub(super) fn track(&self, abandoned: &CancellationToken) -> Arc<CancellationToken> {
         let job = Arc::new(abandoned.clone());
-        let mut jobs = self.0.lock();
-        jobs.retain(|other| other.strong_count() > 0);
+        let mut jobs = self.started.lock();
+        // Sweeping only a full list, and leaving room for as many again, keeps the cost of a job independent of the slots.
+        if jobs.len() == jobs.capacity() {
+            jobs.retain(|other| other.strong_count() > 0);
+            let running = jobs.len();
+            jobs.reserve(running);
+        }
         jobs.push(Arc::downgrade(&job));
         job
     }
 
     fn current(&self) -> Vec<Job> {
-        self.0.lock().clone()
+        self.started.lock().clone()
     }
 }
 

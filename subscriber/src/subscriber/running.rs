@@ -14,6 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use super::consumer::Consumer;
 use super::health::Monitor;
+use super::hung::{EndAt, GroupHangs};
 use super::listening::STOP_GRACE;
 use super::retirement::{self, Jobs};
 use crate::error::Error;
@@ -38,7 +39,7 @@ pub(super) struct Running {
 
 impl Running {
     pub(super) fn new(mut consumer: Consumer, monitor: Monitor, group: &Arc<Group>) -> Arc<Self> {
-        consumer.supervised = group.is_supervised.then(Jobs::default);
+        consumer.supervised = group.hangs.end_at.map(|_| Jobs::new(group.hangs.fatal.clone()));
         let (consumer, monitor, (registration, leave, close, abort)) = (consumer.into(), monitor.into(), Default::default());
         let running = Arc::new(Self { consumer, monitor, registration, leave, close, abort, group: Arc::clone(group) });
         let mut members = group.members.lock();
@@ -113,15 +114,13 @@ pub(crate) struct Group {
     members: Mutex<Vec<Weak<Running>>>,
     failure: Mutex<Option<Error>>,
     failed: Notify,
-    is_supervised: bool,
-    /// Cancelled when the first job of a member hangs.
-    pub(crate) hung: CancellationToken,
+    pub(crate) hangs: Arc<GroupHangs>,
 }
 
 impl Group {
-    /// The group of one worker. A supervised one is [retired](Self::retire) when a job hangs.
-    pub(crate) fn of_worker(is_supervised: bool) -> Self {
-        Self { is_supervised, ..Self::default() }
+    /// The group of one worker, which is [retired](Self::retire) when hung jobs end it.
+    pub(crate) fn of_worker(end_at: EndAt) -> Self {
+        Self { hangs: Arc::new(GroupHangs::of_worker(end_at)), ..Self::default() }
     }
 
     /// Completes when a stop would cut off no healthy job.

@@ -78,8 +78,9 @@ impl Worker {
         tokio::spawn(async move {
             sleep(HUNG_AFTER).await;
             if let Some(consumer) = consumer.upgrade().filter(|_| bytes.strong_count() > 0) {
-                consumer.sequencer.note_hung(partition, &abandoned, message, attempt);
+                // This comes first, because the answer to a retry depends on whether the worker is now retiring.
                 monitor.hung(&bytes);
+                consumer.sequencer.note_hung(partition, &abandoned, message, attempt);
             }
         });
     }

@@ -31,6 +31,7 @@ mod client;
 mod connection;
 mod dispatch;
 mod environment;
+mod hung_exit;
 mod job;
 mod many;
 mod new_job;

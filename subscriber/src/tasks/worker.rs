@@ -11,11 +11,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::attachments::Attachments;
 use super::dispatch::Dispatcher;
+use super::hung_exit::limit_exit;
 use super::put::JobPut;
 use super::retry::Wait;
 use super::{Job, JobOptions, Task, TaskFuture, TaskResult, Tasks, schedules};
 use crate::Error;
-use crate::subscriber::{Group, MAX_SLOTS};
+use crate::subscriber::{EndAt, Group, MAX_SLOTS};
 
 /// Why [`Worker::run_supervised`] has ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -117,28 +118,30 @@ impl Worker {
     /// Runs jobs until `shutdown` completes, and then gives the running ones about 30 s to finish. The client's other subscribers go on.
     ///
     /// It waits for a broker that is unreachable, and fails on a permanent error such as an invalid option or a denied grant.
+    ///
+    /// # Hung jobs
+    ///
+    /// A job is hung if it still blocks its thread 1 s after it was given up. If hung jobs fill the shared slots or those of a task, or
+    /// block every thread of the runtime, this fails with [`Error::Hung`]. Return that error from `main`, so that a supervisor restarts the
+    /// process. Dropping the runtime would wait for the jobs forever, so the SDK exits with the status 1 if one is still hung 2 s after the
+    /// runtime has begun to shut down.
+    ///
+    /// The worker first takes jobs until those that were running at the hang have ended, and drains then. The 30 s apply only once
+    /// `shutdown` completes, or if hung jobs block every thread. Await this directly in `main`, whose thread the jobs of a multi-threaded
+    /// runtime cannot block.
     pub async fn run(self, shutdown: impl Future) -> Result<(), Error> {
-        self.work(shutdown, None).await
+        self.work(shutdown, EndAt::LastSlot).await
     }
 
-    /// Like [`run`](Self::run), but if a job hangs, it lets the others finish and fails with [`RunError::Hung`]. A job is hung if it
-    /// still blocks its thread 1 s after it was given up.
-    ///
-    /// The worker takes jobs until those that were running at the hang have ended, and drains then. The 30 s apply only once `shutdown`
-    /// completes, or if hung jobs block every thread of the runtime.
-    ///
-    /// Await this directly in `main`, whose thread the jobs of a multi-threaded runtime cannot block. After that error, call
-    /// [`std::process::exit`], because dropping the runtime would wait for the job.
-    ///
-    /// If hung jobs block all threads of the runtime, the other jobs cannot finish, and this ends after about 35 s.
+    /// Like [`run`](Self::run), but the first hung job ends the worker, with [`RunError::Hung`].
     pub async fn run_supervised(self, shutdown: impl Future) -> Result<(), RunError> {
-        let hung = CancellationToken::new();
-        self.work(shutdown, Some(&hung)).await?;
-        if hung.is_cancelled() { Err(RunError::Hung) } else { Ok(()) }
+        match self.work(shutdown, EndAt::FirstHang).await {
+            Err(Error::Hung) => Err(RunError::Hung),
+            result => Ok(result?),
+        }
     }
 
-    /// Cancels `hung` and ends when a job hangs, if there is such a token.
-    async fn work(self, shutdown: impl Future, hung: Option<&CancellationToken>) -> Result<(), Error> {
+    async fn work(self, shutdown: impl Future, end_at: EndAt) -> Result<(), Error> {
         let Self { tasks, dispatcher, schedules, enqueue_only, concurrency, options } = self;
         let limit = concurrency.map(check_concurrency).transpose()?;
         let connection = tasks.connection()?;
@@ -148,7 +151,8 @@ impl Worker {
             _ = &mut shutdown => return Ok(()),
         };
         // In a group of its own, the worker stops no other subscriber of the client.
-        client.subscribers = Arc::new(Group::of_worker(hung.is_some()));
+        client.subscribers = Arc::new(Group::of_worker(end_at));
+        let hangs = &client.subscribers.hangs;
         let queue = client.queue(&connection.spec.name)?;
         let handled = dispatcher.names();
         let mut attachments = Attachments::new(&client, queue.name(), dispatcher, &schedules, limit, &options);
@@ -165,9 +169,7 @@ impl Worker {
                 schedules::restore(&client.admin(), &queue, schedules, grant, activations).await
             };
             let end_if_hung = async {
-                let Some(hung) = hung else { return std::future::pending().await };
-                client.subscribers.hung.cancelled().await;
-                hung.cancel();
+                hangs.fatal.cancelled().await;
                 ending.cancel();
                 stopping.run_until_cancelled(client.subscribers.retire()).await;
                 stopping.cancel();
@@ -189,6 +191,10 @@ impl Worker {
         };
         if result.is_err() {
             attachments.stop("the worker has failed").await;
+        }
+        if hangs.fatal.is_cancelled() {
+            limit_exit(Arc::clone(hangs));
+            return result.and(Err(Error::Hung));
         }
         result
     }

@@ -62,7 +62,8 @@ type Machine struct {
 	lastOrphanID    int64
 	consumed        memory
 	isDraining      bool
-	retiresWhenHung bool
+	// hangsToRetire is zero if hung jobs never end the worker.
+	hangsToRetire int
 	isRetiring      bool
 	actions         []Action
 
@@ -93,6 +94,7 @@ func (m *Machine) SetLimit(limit int, now time.Time) {
 		m.restoreSlots()
 	}
 	m.limit = limit
+	m.retireIfHung()
 	m.fillSlots(now)
 }
 
@@ -286,7 +288,8 @@ func (m *Machine) Tick(now time.Time) {
 			m.split(job, now)
 		}
 		if job.mayHang() && now.Sub(job.abandonedAt) >= hungAfter {
-			m.noteHung(job)
+			job.isHung = true
+			m.retireIfHung()
 		}
 	}
 	declining := map[*Stream]bool{}

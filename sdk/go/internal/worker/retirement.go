@@ -12,15 +12,15 @@ const hungRetryAfterMs = 1000
 // leftToOthers answers the retry of a hung job in a worker that is retiring. It costs no attempt, because the next process can run the job.
 var leftToOthers = wire.Verdict{Failure: wire.Busy, Reason: ErrStillHung.Error(), RetryAfterMs: hungRetryAfterMs}
 
-// RetireWhenHung makes the first hung job retire the worker. It then keeps taking jobs until those that were running at that moment
-// have ended or hung too, because its process cannot be replaced any sooner. After that, its drain is due.
-func (m *Machine) RetireWhenHung() {
-	m.retiresWhenHung = true
+// RetireAfterHangs makes the worker retire when this many jobs are hung, or when hung jobs fill every slot. It then keeps taking jobs
+// until those that were running at that moment have ended or hung too, because its process cannot be replaced any sooner. After that,
+// its drain is due.
+func (m *Machine) RetireAfterHangs(count int) {
+	m.hangsToRetire = count
 }
 
-func (m *Machine) noteHung(hung *Job) {
-	hung.isHung = true
-	if !m.retiresWhenHung || m.isRetiring {
+func (m *Machine) retireIfHung() {
+	if m.hangsToRetire == 0 || m.isRetiring || m.Hung() < min(m.hangsToRetire, m.limit) {
 		return
 	}
 	m.Retire()

@@ -28,7 +28,9 @@ type Tasks struct {
 	Scheduled func() []string
 	// OnAttach is called after each successful attach.
 	OnAttach func()
-	// HungError, unless it is nil, makes a hung job end the worker with this error.
+	// HangsToRetire is the argument of [Machine.RetireAfterHangs].
+	HangsToRetire int
+	// HungError is the result of a worker that has retired.
 	HungError error
 	// Logger gets the final failures. If it is nil, the client's logger does.
 	Logger *slog.Logger

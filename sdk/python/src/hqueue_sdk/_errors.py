@@ -88,6 +88,10 @@ class ClosedError(Error):
     """The client, producer or pull iterator was closed."""
 
 
+class HungError(Error):
+    """A worker has stopped, because jobs that were given up and have not returned left it no way to run others. Let this end the process."""
+
+
 class TimedOutError(Error, TimeoutError):
     """A producer's `send`, `flush` or `close` did not finish within its timeout."""
 

@@ -29,3 +29,4 @@ class GivenUp:
             self._scheduler.note_hung(self._member, push)
             if self._scheduler.is_blocked(self._member):
                 self._health.note_blocked()
+                self._member.on_blocked()

@@ -23,6 +23,8 @@ class Member:
         self.hung: set[Push] = set()
         """The running pushes that were given up and have not stopped."""
         self.on_hung: Callable[[Push], None] | None = None
+        self.on_blocked: Callable[[], None] = lambda: None
+        """Called when one of its jobs hangs in the last slot that it could use."""
         self.waiting: dict[Push, None] = {}
         """In the order of arrival."""
 

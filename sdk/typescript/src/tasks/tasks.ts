@@ -191,7 +191,8 @@ export class Tasks {
 
   /**
    * Runs the worker until `signal` is aborted or `close` is called, and resolves when it has drained. It waits for a broker that is down,
-   * and rejects on an error that waiting does not fix, if the drain times out, or if a job hangs and `stopOnHang` is set.
+   * and rejects on an error that waiting does not fix, if the drain times out, and with `HUNG` if hung jobs fill the shared slots or
+   * those of a task. Let that error end the process, so that a supervisor restarts it.
    *
    * The worker gets only the jobs of the tasks that have a handler here, and declares their schedules. Each job starts in the async context
    * of this call, so an `AsyncLocalStorage` store that a job sets with `enterWith` does not reach the next job.

@@ -238,7 +238,7 @@ export class Machine {
     const others = this.#rivals.of(push);
     if (others.some((run) => run.isRetriedBy(push, time))) {
       // The retry can arrive before the tick that begins the retirement.
-      if (this.#stopsOnHang) return lane.report({ id, consumed: 0, failure: LEFT_TO_OTHERS });
+      if (this.#stopsOnHang || this.#delayingDrain) return lane.report({ id, consumed: 0, failure: LEFT_TO_OTHERS });
       this.#handlers.refused(push, STILL_HUNG.reason);
       return answer({ id, consumed: 0, failure: STILL_HUNG });
     }

@@ -23,7 +23,8 @@ export interface WorkerOptions {
    */
   drainTimeoutMs?: number | undefined;
   /**
-   * If a job was given up and does not return, lets the other jobs finish and ends with the error `HUNG`. Off by default.
+   * If a job was given up and does not return, lets the other jobs finish and ends with the error `HUNG`. Without this option,
+   * `Tasks.run` does that only when such jobs fill the shared slots or those of a task.
    *
    * A job that hangs only after `close` does not cause that error. A handler that blocks the event loop forever also blocks the error, so
    * keep a health check.

@@ -20,10 +20,5 @@ pub async fn work(tasks: &Tasks, database: String, shutdown: impl Future) -> Res
         &(),
         &JobOptions::new().cron("0 3 * * *").time_zone("Europe/Berlin"),
     )?;
-    let result = worker.concurrency(8).run_supervised(shutdown).await;
-    if let Err(error @ RunError::Hung) = &result {
-        eprintln!("{error}");
-        std::process::exit(1); // Returning from `main` would wait for the hung job.
-    }
-    result
+    worker.concurrency(8).run_supervised(shutdown).await
 }

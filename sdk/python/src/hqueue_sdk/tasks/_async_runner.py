@@ -4,7 +4,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import threading
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 
 from .._errors import Busy
 from .._job import Job, current_job
@@ -22,7 +22,9 @@ class HandedBack(Busy):
 
 
 class AsyncRunner:
-    def __init__(self) -> None:
+    def __init__(self, on_blocked: Callable[[], None] = lambda: None) -> None:
+        """`on_blocked` is called when a hung job keeps another one from running on the loop."""
+        self._on_blocked = on_blocked
         self._lock = threading.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._jobs: dict[object, Job] = {}
@@ -42,6 +44,7 @@ class AsyncRunner:
         while not outcome.done():
             if blocked_checks >= _BLOCKED_CHECKS and not current_job().is_abandoned:
                 handed_back.set()
+                self._on_blocked()
                 raise HandedBack("a hung job is blocking the event loop", retry_after=1)
             with contextlib.suppress(concurrent.futures.TimeoutError):
                 outcome.result(_CHECK_SECONDS)

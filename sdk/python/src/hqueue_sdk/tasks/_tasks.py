@@ -12,6 +12,7 @@ from .._job_status import JobStatus
 from .._message import Data
 from .._policy import Missed, Policy
 from .._registration import Options
+from .._runtime import call_soon
 from .._subscriber import DEFAULT_CONCURRENCY
 from . import _bulk, _schedules
 from ._arguments import Arguments
@@ -241,11 +242,14 @@ class Tasks:
         """Runs jobs until `stop`, or on the main thread until SIGINT, SIGTERM or SIGHUP, and then drains. It declares the schedules.
 
         It waits for a broker that is unreachable, and raises a permanent error at once. The arguments are those of `Queue.subscribe`.
+
+        If hung jobs fill the shared slots or those of a task, or one blocks the event loop of the async tasks, it lets the other jobs
+        finish and raises `HungError`. Let that end the process, so that a supervisor restarts it.
         """
         worker = self._worker
         if worker.is_started:
             raise RuntimeError("the worker is already running")
-        runner = AsyncRunner()
+        runner = AsyncRunner(on_blocked=lambda: call_soon(worker.retire_as_hung))
         try:
             worker.run([self._subscription(runner, concurrency, drain_timeout, options)])
         finally:

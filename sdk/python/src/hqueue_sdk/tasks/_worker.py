@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from .._blocking import Queue, Subscriber
-from .._errors import Error, is_refusal
+from .._errors import Error, HungError, is_refusal
 from .._health import State
 from .._message import Message
 from .._policy import Policy
@@ -22,6 +22,7 @@ from .._runtime import backoffs, block_on, call_soon
 from .._scheduler import Scheduler
 from .._signals import CHECK_SECONDS, stopping
 from .._threads import logger
+from ._hung_exit import limit_exit
 from ._logs import logging_jobs
 from ._sender import SUBSCRIBER, Sender
 from ._slots import Slots
@@ -57,7 +58,7 @@ class Subscription:
     context_per_thread: bool = False
     """Jobs run in their thread's context instead of a new one."""
     on_hung: Callable[[Message], None] | None = None
-    """Called on the I/O thread. With it, the worker ends without waiting for hung jobs."""
+    """Called on the I/O thread. With it, the caller decides when hung jobs end the worker, which does not wait for them."""
     on_attaching: Callable[[], None] = lambda: None
     """Called before each try to attach for the first time."""
     on_attached: Callable[[], None] = lambda: None
@@ -114,6 +115,7 @@ class Worker:
         """The digest of what the worker command has last declared under each name. This process replaces a schedule only if its own differs."""
         self.on_declared: Callable[[dict[str, str]], None] = lambda _: None
         self.slots = Slots()
+        self._is_hung = False
         self._ends: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
         """The first item ends the worker. Unlike an event, this queue can be used from a signal handler."""
         self._stopped = threading.Event()
@@ -139,7 +141,14 @@ class Worker:
         """Takes no further jobs, and ends `run` when the running ones have finished or are hung. Call it on the I/O thread."""
         self.is_retiring = True
         for subscriber in self.slots.subscribers:
+            if self._is_hung:
+                subscriber._report_hung_jobs(lambda _: None)
             subscriber._retire()
+
+    def retire_as_hung(self) -> None:
+        """Like `retire`, but `run` then raises `HungError`."""
+        self._is_hung = True
+        self.retire()
 
     def run(self, subscriptions: Sequence[Subscription]) -> None:
         self.is_started = True
@@ -158,6 +167,9 @@ class Worker:
                 subscriber.close()
             for scheduler in self._task_schedulers.copy().values():
                 scheduler.close()
+        if self._is_hung:
+            limit_exit(self.slots.has_jobs)
+            raise HungError("the worker has stopped, because jobs were given up and have not returned: restart the process") from error
         if error is not None:
             raise error
 
@@ -209,7 +221,6 @@ class Worker:
         self._attach(subscription)
         self._attach_separate_tasks(subscription)
         logger.info("the worker of queue %r is ready", subscription.sender.name)
-        subscription.on_attached()
         self._spawn("watch", self._watch, subscription)
         self._wait_for_drain(subscription)
 
@@ -218,6 +229,8 @@ class Worker:
             subscription.on_attaching()
             self.check_running()
             subscriber = subscription.subscriber(jobs)
+            if subscription.on_hung is None:
+                subscriber._dispatcher.member.on_blocked = self.retire_as_hung
             subscriber._prepare()
             block_on(self._open(subscription, subscriber))
             return subscriber
@@ -261,6 +274,7 @@ class Worker:
         await subscriber._open()
 
     def _watch(self, subscription: Subscription) -> None:
+        subscription.on_attached()
         subscriber = self._attached[subscription]
         seen = 1
         while latest := block_on(subscriber._reattached(seen, subscription.refresh_seconds())):

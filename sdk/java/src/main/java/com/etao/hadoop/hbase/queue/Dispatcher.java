@@ -43,6 +43,7 @@ final class Dispatcher {
   private boolean isSweepScheduled;
   private boolean lacksThreads;
   private boolean draining;
+  private boolean retiring;
 
   Dispatcher(HQueue queue, Subscription subscription, Handler handler, String label, Consumer<String> onHung) {
     this.handler = handler;
@@ -78,7 +79,7 @@ final class Dispatcher {
       push.isBatch = handler.takesBatches;
       push.runsTasks = subscription.tasks != null;
       Push placeholder = placeholders.get(push.stream);
-      if (push.messages.isEmpty() || draining || !ledger.admit(push, subscription.onHungJob != null)) {
+      if (push.messages.isEmpty() || draining || !ledger.admit(push, leavesHungJobs())) {
         ledger.answer(push);
         // A push that repeats a running job has abandoned it.
         noteGivenUp(false);
@@ -324,11 +325,23 @@ final class Dispatcher {
     }
   }
 
+  /** Hung jobs are going to stop the subscriber. */
+  void retire() {
+    synchronized (pool) {
+      retiring = true;
+    }
+  }
+
+  /** Whether the process is replaced after a hang, so that a hung job is left to the next one. */
+  private boolean leavesHungJobs() {
+    return retiring || subscription.stopsAtFirstHang;
+  }
+
   /** Answers for the listeners that have called {@code System.exit}, and for hung ones if those stop the subscriber. Their current messages come again. */
   void finishStuck() {
     synchronized (pool) {
       for (Thread thread : new ArrayList<>(running.keySet())) {
-        if (Threads.isExiting(thread) || (subscription.onHungJob != null && givenUp.isHung(running.get(thread)))) {
+        if (Threads.isExiting(thread) || (leavesHungJobs() && givenUp.isHung(running.get(thread)))) {
           finish(running.remove(thread));
         }
       }

@@ -77,8 +77,10 @@ public final class HQueueSubscriber implements AutoCloseable {
   }
 
   private void noteHung(String task) {
-    if (subscription.onHungJob != null && !stopping && !retiring) {
+    boolean isFatal = subscription.onHungJob != null && (subscription.stopsAtFirstHang || slots.blockedError().isPresent());
+    if (isFatal && !stopping && !retiring) {
       retiring = true;
+      slots.retire();
       subscription.onHungJob.accept(task);
       drainAfter(slots.healthyJobs(), "a job of task " + task + " hangs");
       LOG.warn("{}: a job hangs, so the worker will end when its other jobs have finished", label);

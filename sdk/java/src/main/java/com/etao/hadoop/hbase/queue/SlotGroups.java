@@ -135,6 +135,10 @@ final class SlotGroups {
     return groups.stream().anyMatch(group -> group.dispatcher.isInListener());
   }
 
+  void retire() {
+    groups.forEach(group -> group.dispatcher.retire());
+  }
+
   void drain() {
     for (Group group : groups) {
       group.attachments.detach();

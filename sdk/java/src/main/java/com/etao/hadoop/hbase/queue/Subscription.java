@@ -32,8 +32,9 @@ public final class Subscription {
   private Set<String> scheduledTasks = Collections.emptySet();
   /** Null unless this describes the slots of one task. */
   String mainWorkerId;
-  /** Null unless a hung job stops the subscriber. */
+  /** Null unless hung jobs stop the subscriber. */
   Consumer<String> onHungJob;
+  boolean stopsAtFirstHang;
   private final Map<Short, MessageID> partitionStarts = new TreeMap<>();
   private final Map<String, byte[]> options = new TreeMap<>();
   private String start;
@@ -128,12 +129,13 @@ public final class Subscription {
   }
 
   /**
-   * Stops the subscriber when a job hangs, after passing its task to a callback that must not block. It is public only because the task layer
-   * is another package.
+   * Stops the subscriber when a job hangs in the last free slot, or in any slot, after passing its task to a callback that must not block.
+   * It is public only because the task layer is another package.
    *
    * @hidden
    */
-  public Subscription stopOnHungJob(Consumer<String> callback) {
+  public Subscription stopOnHungJob(Consumer<String> callback, boolean inAnySlot) {
+    stopsAtFirstHang = inAnySlot;
     onHungJob = callback;
     return this;
   }
@@ -148,6 +150,7 @@ public final class Subscription {
     copy.scheduledTasks = scheduledTasks;
     copy.mainWorkerId = mainWorkerId;
     copy.onHungJob = onHungJob;
+    copy.stopsAtFirstHang = stopsAtFirstHang;
     copy.partitions.addAll(partitions);
     copy.partitionStarts.putAll(partitionStarts);
     copy.options.putAll(options);

@@ -1,6 +1,10 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
-/** A worker with {@link Worker#setExitOnHungJob} has stopped. The job's thread is still running, so the process should end. */
+/**
+ * Hung jobs have stopped a worker. Their threads are still running, so the process should end.
+ *
+ * <p>The worker has taken jobs until those that were running at the hang had ended, and has then drained, without a timeout unless it was closed.
+ */
 public final class HungJobException extends RuntimeException {
   private static final long serialVersionUID = 1;
 
@@ -11,7 +15,7 @@ public final class HungJobException extends RuntimeException {
     this.task = task;
   }
 
-  /** The task of the first job that hung. */
+  /** The task of the job whose hang has stopped the worker. */
   public String getTask() {
     return task;
   }

@@ -21,6 +21,7 @@ public final class Worker implements AutoCloseable {
   private final Subscription subscription = new Subscription(JobQueue.SUBSCRIBER).setStart("earliest").setOption("ordering", "key");
   private final Handlers handlers = new Handlers();
   private final Schedules schedules;
+  private boolean exitsOnHungJob;
   /** Null until it is started. */
   private volatile Startup startup;
   private volatile boolean closed;
@@ -72,14 +73,13 @@ public final class Worker implements AutoCloseable {
   }
 
   /**
-   * Whether the worker stops after a job hangs, which is when it still runs 1 s after it was given up. It takes jobs until those that were
-   * running at the hang have ended, and then drains, without a timeout unless it is closed. {@link #run} then throws {@link HungJobException},
-   * so that a supervisor can restart the process. Default: false.
+   * Whether the first hung job stops the worker, although other slots are free. A job is hung if it still runs 1 s after it was given up.
+   * {@link #run} then throws {@link HungJobException}. Default: false.
    *
    * <p>If you have called {@link #start} instead of {@code run}, the state becomes {@link State#STOPPED}.
    */
   public Worker setExitOnHungJob(boolean exits) {
-    return configure(() -> subscription.stopOnHungJob(exits ? task -> hungTask = task : null));
+    return configure(() -> exitsOnHungJob = exits);
   }
 
   /**
@@ -89,7 +89,7 @@ public final class Worker implements AutoCloseable {
    * @throws HQueueException on a permanent error, such as an invalid option or a denied grant
    */
   public void start() throws HQueueException, InterruptedException {
-    Startup started = begin();
+    Startup started = begin(false);
     if (started != null) {
       started.tried.await();
       started.throwIfFailed();
@@ -101,10 +101,10 @@ public final class Worker implements AutoCloseable {
    * example on SIGTERM, it drains as in {@link HQueueSubscriber#awaitStop}. An interrupt closes it too.
    *
    * @throws HQueueException on a permanent error, such as an invalid option or a denied grant
-   * @throws HungJobException if a job hangs, with {@link #setExitOnHungJob}
+   * @throws HungJobException if hung jobs fill the shared slots or those of a task. Let it end the process, so that a supervisor restarts it.
    */
   public void run() throws HQueueException, InterruptedException {
-    Startup started = begin();
+    Startup started = begin(true);
     if (started == null) {
       return;
     }
@@ -160,12 +160,16 @@ public final class Worker implements AutoCloseable {
   }
 
   /** Returns null if the worker is closed, so that a stop during the application's start-up is not lost. */
-  private synchronized Startup begin() throws HQueueException {
+  private synchronized Startup begin(boolean isAwaited) throws HQueueException {
     if (closed) {
       return null;
     }
     checkNotStarted();
     subscription.forTasks(handlers.policies, schedules.scheduled);
+    // If nothing waits for the end of the worker, nothing restarts it. It then stays, because its hung jobs may yet return.
+    if (isAwaited || exitsOnHungJob) {
+      subscription.stopOnHungJob(task -> hungTask = task, exitsOnHungJob);
+    }
     HQueueSubscriber subscriber = tasks.queue.open().createSubscriber(subscription, Collections.singletonList(handlers));
     startup = new Startup(tasks.queue, subscriber, schedules);
     tasks.workers.add(this);
