@@ -5,25 +5,15 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math"
 	"slices"
 	"sync"
-	"time"
-
-	"hqueue.invalid/sdk/go/internal/patience"
-	"hqueue.invalid/sdk/go/internal/wire"
-)
-
-const (
-	defaultPartitions = 4
-	defaultTTL        = 7 * 24 * time.Hour
 )
 
 // A Client holds the connections to one cluster. Create one for the life of the program, and close it before the program exits.
 type Client struct {
 	brokers  *brokers
 	reporter *reporter
-	// Replies arrive in order, so puts have their own connection, where a slow call such as createQueue cannot delay them.
+	// Replies arrive in order, so puts have their own connection, where a slow call such as declareQueue cannot delay them.
 	puts  *link
 	calls *link
 	// cancels is separate because a cancel that waits for its partition holds up its whole connection.
@@ -33,6 +23,8 @@ type Client struct {
 	isClosing bool
 	workers   map[*Worker]bool
 	producers map[*Producer]bool
+	// loggedWarnings holds what the brokers have said about declared queues.
+	loggedWarnings map[queueWarning]bool
 	// jobProducers has one for each queue to which package tasks has enqueued.
 	jobProducers map[string]*Producer
 }
@@ -52,14 +44,15 @@ func NewClient(config Config) (*Client, error) {
 	}
 	b := &brokers{addresses: addresses, credentials: credentials, timeout: cmp.Or(config.Timeout, defaultTimeout)}
 	return &Client{
-		brokers:      b,
-		reporter:     &reporter{configured: config.Logger, onError: config.OnError},
-		puts:         newReorderingLink(b),
-		cancels:      newLink(b),
-		calls:        newLink(b),
-		workers:      map[*Worker]bool{},
-		producers:    map[*Producer]bool{},
-		jobProducers: map[string]*Producer{},
+		brokers:        b,
+		reporter:       &reporter{configured: config.Logger, onError: config.OnError},
+		puts:           newReorderingLink(b),
+		cancels:        newLink(b),
+		calls:          newLink(b),
+		workers:        map[*Worker]bool{},
+		producers:      map[*Producer]bool{},
+		loggedWarnings: map[queueWarning]bool{},
+		jobProducers:   map[string]*Producer{},
 	}, nil
 }
 
@@ -90,42 +83,6 @@ func (q *Queue) Name() string {
 // Queue returns the queue with this name. It makes no call, so a missing queue is reported by its first use, with CodeNotFound.
 func (c *Client) Queue(name string) *Queue {
 	return &Queue{client: c, name: name}
-}
-
-// QueueOptions are the settings of a new queue.
-type QueueOptions struct {
-	// Partitions is 1 to 32,767. The default is 4.
-	Partitions int
-	// TTL is how long a message is kept, in whole seconds. The default is 7 days.
-	TTL time.Duration
-}
-
-// EnsureQueue creates a queue if it is missing. An existing queue is left as it is, and needs no admin grant.
-func (c *Client) EnsureQueue(ctx context.Context, name string, options QueueOptions) (*Queue, error) {
-	return c.ensureQueue(ctx, name, options, "", 0)
-}
-
-func (c *Client) ensureQueue(ctx context.Context, name string, options QueueOptions, purpose string, dedupWindow time.Duration) (*Queue, error) {
-	partitions := cmp.Or(options.Partitions, defaultPartitions)
-	ttl := cmp.Or(options.TTL, defaultTTL)
-	if partitions < 1 || partitions > math.MaxInt16 || ttl < time.Second {
-		return nil, errorf("a queue needs 1 to %d partitions, and a TTL of at least one second", math.MaxInt16)
-	}
-	lookup := patience.With(ctx, &patience.Patience{})
-	_, err := request(lookup, c.calls, repeatable, "describeQueue", wire.Fields{}.String(wire.DescribeQueueArgsQueueName, name), wire.Void)
-	if CodeOf(err) == CodeNotFound {
-		spec := wire.Fields{}.String(wire.QueueSpecName, name).
-			I32(wire.QueueSpecPartitions, partitions).
-			I64(wire.QueueSpecTTLSeconds, int64(ttl/time.Second)).
-			Map(wire.QueueSpecConfiguration, nil).
-			OptionalI64(wire.QueueSpecDedupWindowMs, dedupWindow.Milliseconds()).
-			String(wire.QueueSpecPurpose, purpose)
-		_, err = request(ctx, c.calls, repeatable, "createQueue", wire.Fields{}.Struct(wire.CreateQueueArgsSpec, spec), wire.Void)
-	}
-	if err != nil && CodeOf(err) != CodeExists {
-		return nil, err
-	}
-	return c.Queue(name), nil
 }
 
 // Close drains the client's workers together, then closes its producers, and then its connections. Handlers can put until they return.

@@ -16,13 +16,7 @@ func init() {
 	bridge.PutNamedMany = putNamedMany
 	bridge.CancelJob = cancelJob
 	bridge.CompareSchedule = compareSchedule
-	bridge.EnsureJobQueue = ensureJobQueue
-}
-
-// ensureJobQueue marks a new queue, so that the broker reports it while it has no subscriber.
-func ensureJobQueue(ctx context.Context, client *Client, name string, options QueueOptions, dedupWindow time.Duration) error {
-	_, err := client.ensureQueue(ctx, name, options, "jobs", dedupWindow)
-	return err
+	bridge.DeclareJobQueue = declareJobQueue
 }
 
 // storeJobs stores valid puts without names for package tasks, and returns a receipt or an error for each. It retries until the context

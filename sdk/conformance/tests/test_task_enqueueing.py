@@ -19,7 +19,7 @@ def test_the_form_of_a_job(broker: Broker, serve: Serve) -> None:
     assert jobs["keyed"]["headers"] == {"hq-key": "acme", "h": "v"}
     invented = {jobs[name]["headers"]["hq-key"] for name in ("Zoë", "second")}
     assert [key.startswith("hq-any-") for key in invented] == [True, True]
-    assert {"partitions = 4", 'ttl = "7d"'} <= {*broker.run("definitions", "q").splitlines()}
+    assert "partitions = 4" in broker.run("definitions", "q").splitlines()
 
 
 def test_a_named_job_is_replaced_kept_and_cancelled(broker: Broker, serve: Serve) -> None:

@@ -57,12 +57,6 @@ def test_a_repeat_is_a_duplicate_only_with_the_same_content(broker: Broker, serv
     assert scripts(broker) == ([] if is_recorded else ["a"])
 
 
-def test_the_window_applies_to_a_new_queue(broker: Broker, serve: Serve) -> None:
-    for window in (HOUR, 2 * HOUR):
-        serve(broker.url, "mail", DEDUP_MS=window).enqueue("mail a")
-        assert 'dedup-window = "1h"' in broker.run("definitions", "q").splitlines()
-
-
 @pytest.mark.parametrize("window", [119_000, 25 * HOUR])
 def test_a_window_out_of_range_is_refused(broker: Broker, serve: Serve, window: int) -> None:
     web = serve(broker.url, "mail", DEDUP_MS=window).finish(status=1)

@@ -42,6 +42,9 @@ func (r *Registry) store(ctx context.Context, puts []hqueue.Put) ([]hqueue.Recei
 	defer end()
 	ctx, cancel := context.WithTimeout(ctx, r.config.RetryFor)
 	defer cancel()
+	if err := r.declareSettings(ctx, client); err != nil {
+		return make([]hqueue.Receipt, len(puts)), slices.Repeat([]error{err}, len(puts))
+	}
 	queue := client.Queue(r.queue)
 	receipts, failures := storeJobs(ctx, queue, puts)
 	// A job can share a lookup that began before the queue was created, so one repeat is not always enough.
@@ -57,7 +60,7 @@ func (r *Registry) store(ctx context.Context, puts []hqueue.Put) ([]hqueue.Recei
 		if len(refused) == 0 {
 			break
 		}
-		if err := r.createQueue(ctx, client); err != nil {
+		if err := r.declareQueue(ctx, client); err != nil {
 			for _, i := range indexes {
 				failures[i] = err
 			}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
@@ -15,7 +16,7 @@ import (
 	"hqueue.invalid/sdk/go/internal/worker"
 )
 
-var ensureJobQueue = bridge.EnsureJobQueue.(func(context.Context, *hqueue.Client, string, hqueue.QueueOptions, time.Duration) error)
+var declareJobQueue = bridge.DeclareJobQueue.(func(context.Context, *hqueue.Client, string, hqueue.QueueOptions, time.Duration) error)
 
 const (
 	defaultRetryFor = 30 * time.Second
@@ -30,7 +31,7 @@ const (
 type Config struct {
 	// Client is the client to use. By default the registry creates one from the environment on first use.
 	Client *hqueue.Client
-	// Queue is used to create the queue if it is missing.
+	// Queue holds the settings of the queue, which is created if it is missing. Its TTL never deletes an unfinished job.
 	Queue hqueue.QueueOptions
 	// RetryFor is how long an enqueue, a cancel or Status may take while no broker answers. The default is 30 seconds, and the range 1 to 60.
 	RetryFor time.Duration
@@ -41,8 +42,8 @@ type Config struct {
 	// LossyArguments lets encoding/json change an argument instead of failing the enqueue or the job. It then rounds a large integer
 	// in an untyped field, replaces invalid Unicode, and writes a struct without exported fields as an empty object.
 	LossyArguments bool
-	// DedupWindow is how long an idempotency key is remembered, from 2 minutes, the default, to 24 hours. Like Queue, it applies only
-	// if the queue has to be created.
+	// DedupWindow is how long an idempotency key is remembered, from 2 minutes, the default, to 24 hours. It also applies to an
+	// existing queue, unless it is shorter or an operator has set one.
 	DedupWindow time.Duration
 }
 
@@ -54,6 +55,7 @@ type Registry struct {
 	// closing makes a second Close wait for the first.
 	closing     sync.Mutex
 	namedGroups namedGroups
+	isDeclared  atomic.Bool
 
 	mutex  sync.Mutex
 	client *hqueue.Client
@@ -152,13 +154,17 @@ func (r *Registry) logger() *slog.Logger {
 	return logger.With("queue", r.queue)
 }
 
-// withQueue creates the queue only if the call finds it missing, so that an existing one needs no further grant or round trip.
+// withQueue declares the queue if the code has settings for it, or if the call finds it missing.
 func withQueue[T any](ctx context.Context, r *Registry, client *hqueue.Client, call func(*hqueue.Queue) (T, error)) (T, error) {
+	if err := r.declareSettings(ctx, client); err != nil {
+		var none T
+		return none, err
+	}
 	result, err := call(client.Queue(r.queue))
 	if !isQueueMissing(err) {
 		return result, err
 	}
-	if err := r.createQueue(ctx, client); err != nil {
+	if err := r.declareQueue(ctx, client); err != nil {
 		return result, err
 	}
 	return call(client.Queue(r.queue))
@@ -168,9 +174,23 @@ func isQueueMissing(err error) bool {
 	return err != nil && hqueue.CodeOf(err) == hqueue.CodeNotFound && !maybeStored(err)
 }
 
-// createQueue stores no job, so its error never has MaybeStored.
-func (r *Registry) createQueue(ctx context.Context, client *hqueue.Client) error {
-	err := ensureJobQueue(ctx, client, r.queue, r.config.Queue, r.config.DedupWindow)
+// declareSettings makes the code's TTL and deduplication window apply before the first use of the queue.
+func (r *Registry) declareSettings(ctx context.Context, client *hqueue.Client) error {
+	if r.isDeclared.Load() || (r.config.Queue.TTL == 0 && r.config.DedupWindow == 0) {
+		return nil
+	}
+	_, err := retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, r.declareQueue(ctx, client)
+	})
+	return err
+}
+
+// declareQueue stores no job, so its error never has MaybeStored.
+func (r *Registry) declareQueue(ctx context.Context, client *hqueue.Client) error {
+	err := declareJobQueue(ctx, client, r.queue, r.config.Queue, r.config.DedupWindow)
+	if err == nil {
+		r.isDeclared.Store(true)
+	}
 	var failure *hqueue.Error
 	if !errors.As(err, &failure) {
 		return err

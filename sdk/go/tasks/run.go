@@ -108,13 +108,13 @@ func (r *Registry) newLink(attached chan<- struct{}) *internal.Tasks {
 		}
 	}
 	return &internal.Tasks{
-		List:         r.currentPolicies,
-		Reservations: r.currentReservations,
-		Scheduled:    r.scheduledTasks,
-		OnAttach:     onAttach,
+		List:          r.currentPolicies,
+		Reservations:  r.currentReservations,
+		Scheduled:     r.scheduledTasks,
+		OnAttach:      onAttach,
 		HangsToRetire: internal.MaxConcurrency,
-		HungError: ErrHung,
-		Logger:       r.config.Logger,
+		HungError:     ErrHung,
+		Logger:        r.config.Logger,
 	}
 }
 

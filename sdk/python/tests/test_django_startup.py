@@ -92,7 +92,7 @@ def test_in_process_loads_the_application_once(hqueue_broker, tmp_path):
 
 
 def test_in_process_ends_when_hung_jobs_fill_its_slots(hqueue_broker, tmp_path):
-    policy = "TASKS['default'].setdefault('OPTIONS', {})['policies'] = {'shop.mail': {'timeout': 1}}"
+    policy = "TASKS['default']['OPTIONS']['policies'] = {'shop.mail': {'timeout': 1}}"
     (tmp_path / "settings.py").write_text(SETTINGS.partition("os.chdir")[0] + policy)
     (tmp_path / "shop.py").write_text(SHOP)
     # Opening this file blocks until somebody reads it.

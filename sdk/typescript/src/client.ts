@@ -1,8 +1,8 @@
 // The entry point: a client of one cluster.
 
-import { checkInteger, checkNumber, checkText, MAX_PARTITIONS } from "./check";
-import { hasCode, type HQueueError } from "./errors";
-import * as F from "./fields";
+import { checkNumber, checkText } from "./check";
+import { declareQueue, type QueueOptions } from "./declare";
+import type { HQueueError } from "./errors";
 import { checkJobId, fetchJobStatus, type JobStatus, type JobStatusOptions } from "./job-status";
 import { Log, type Logger } from "./log";
 import { parseUrl } from "./net/address";
@@ -12,7 +12,6 @@ import { checkOptions } from "./options";
 import { type Queue, SessionQueue } from "./queue";
 import { Session } from "./session";
 import { ignorable } from "./time";
-import { Writer } from "./wire/writer";
 
 /** The settings of a {@link Client}. To rotate a token or a certificate, replace its file. */
 export interface ClientOptions extends CredentialOptions {
@@ -28,24 +27,12 @@ export interface ClientOptions extends CredentialOptions {
   onError?: ((error: HQueueError) => unknown) | undefined;
 }
 
-/** The settings of a queue that has to be created. */
-export interface QueueOptions {
-  /** By default 4. */
-  partitions?: number | undefined;
-  /** How long a message is kept. By default 7 days. */
-  ttlMs?: number | undefined;
-}
-
 const DEFAULT_URL = "127.0.0.1:9190";
 export const DEFAULT_TIMEOUT_MS = 30_000;
 const DEFAULT_CONNECT_TIMEOUT_MS = 5000;
-const DEFAULT_PARTITIONS = 4;
-const DEFAULT_TTL_MS = 7 * 86_400_000;
 
 /** For the SDK's own use. */
 export let sessionOf: (client: Client) => Session;
-/** For the task layer. It marks a new queue, so that the broker reports it while it has no subscriber. */
-export let ensureJobQueue: (client: Client, name: string, options: QueueOptions & CallOptions, dedupWindowMs?: number) => Promise<Queue>;
 
 /**
  * The connections to one cluster. One client serves a whole process. It keeps the process alive only while it has a worker, a call or
@@ -56,7 +43,6 @@ export class Client {
 
   static {
     sessionOf = (client) => client.#session;
-    ensureJobQueue = (client, name, options, dedupWindowMs) => client.#ensureQueue(name, options, "jobs", dedupWindowMs);
   }
 
   /** Creates a client that connects on first use. A string is the URL. */
@@ -77,33 +63,10 @@ export class Client {
     return new SessionQueue(this.#session, checkText("the name of a queue", name));
   }
 
-  /** Creates the queue if it is missing. A queue that exists keeps its settings, and needs no admin grant. */
-  ensureQueue(name: string, options: QueueOptions & CallOptions = {}): Promise<Queue> {
-    return this.#ensureQueue(name, options, "");
-  }
-
-  async #ensureQueue(name: string, options: QueueOptions & CallOptions, purpose: string, dedupWindowMs?: number): Promise<Queue> {
-    checkOptions("ensureQueue", options);
+  /** Creates the queue if it is missing. It needs the admin grant only then. */
+  async ensureQueue(name: string, options: QueueOptions & CallOptions = {}): Promise<Queue> {
     const queue = this.queue(name);
-    const spec = new Writer()
-      .data(F.QUEUE_SPEC_NAME, name)
-      .i32(F.QUEUE_SPEC_PARTITIONS, checkInteger("partitions", options.partitions ?? DEFAULT_PARTITIONS, 1, MAX_PARTITIONS))
-      .i64(F.QUEUE_SPEC_TTL_SECONDS, Math.round(checkNumber("ttlMs", options.ttlMs ?? DEFAULT_TTL_MS, 1000) / 1000))
-      .dataMap(F.QUEUE_SPEC_CONFIGURATION, [])
-      .i64(F.QUEUE_SPEC_DEDUP_WINDOW_MS, dedupWindowMs)
-      .data(F.QUEUE_SPEC_PURPOSE, purpose);
-    const link = this.#session.queries;
-    try {
-      await link.call("describeQueue", new Writer().data(F.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name).finish(), true, options);
-      return queue;
-    } catch (error) {
-      if (!hasCode(error, "NOT_FOUND")) throw error;
-    }
-    try {
-      await link.call("createQueue", new Writer().struct(F.CREATE_QUEUE_ARGS_SPEC, spec.finish()).finish(), true, options);
-    } catch (error) {
-      if (!hasCode(error, "EXISTS")) throw error;
-    }
+    await declareQueue(this.#session, name, checkOptions("ensureQueue", options), options);
     return queue;
   }
 

@@ -14,7 +14,8 @@
  * @module hqueue-sdk
  */
 
-export { Client, type ClientOptions, connect, type QueueOptions } from "./client";
+export { Client, type ClientOptions, connect } from "./client";
+export type { QueueOptions } from "./declare";
 export { Busy, type BusyOptions, type ErrorCode, type ErrorReason, HQueueError, Reject } from "./errors";
 export type { FilterOptions } from "./filter";
 export type { Position } from "./id";

@@ -20,6 +20,7 @@ function shielded(callback: () => unknown): void {
 export class Log {
   readonly #logger: Logger;
   readonly #onError: ((error: HQueueError) => unknown) | undefined;
+  readonly #warned = new Set<string>();
 
   constructor(logger: Logger = console, onError?: (error: HQueueError) => unknown) {
     this.#logger = logger;
@@ -28,6 +29,11 @@ export class Log {
 
   write(level: keyof Logger, text: string): void {
     shielded(() => this.#logger[level](`hqueue: ${text}`));
+  }
+
+  warnOnce(text: string): void {
+    if (!this.#warned.has(text)) this.write("warn", text);
+    this.#warned.add(text);
   }
 
   report(error: HQueueError): void {

@@ -1,6 +1,7 @@
 // Refuses options that a call would otherwise ignore. Types do not catch those in JavaScript, or in an object that is not a literal.
 
-import type { ClientOptions, QueueOptions } from "./client";
+import type { ClientOptions } from "./client";
+import type { QueueOptions } from "./declare";
 import type { BusyOptions } from "./errors";
 import type { FilterOptions } from "./filter";
 import type { JobStatusOptions } from "./job-status";

@@ -2,6 +2,7 @@
 
 mod changes;
 mod dead_letters;
+mod declare;
 mod delayed;
 mod description;
 mod explanation;
@@ -43,6 +44,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Extra time for creating a queue. It is generous, because the broker itself reports a creation that has stalled.
 const CREATE_TIMEOUT_PER_PARTITION: Duration = Duration::from_millis(100);
 
+fn time_to_create(spec: &QueueSpec) -> Duration {
+    CALL_TIMEOUT + CREATE_TIMEOUT_PER_PARTITION * spec.partitions.unsigned_abs()
+}
+
 /// Administers the queues of a broker.
 #[derive(Clone, Debug)]
 pub struct Admin {
@@ -67,20 +72,7 @@ impl Admin {
 
     /// Creates a queue and waits until every partition has an owner. Returns notices about settings that have no effect.
     pub async fn create_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
-        let timeout = CALL_TIMEOUT + CREATE_TIMEOUT_PER_PARTITION * spec.partitions.unsigned_abs();
-        self.call_within::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec: spec.to_wire() }, timeout).await
-    }
-
-    /// Creates a queue if it is missing, and returns whether it did. An existing queue keeps its settings, and requires no `admin` grant.
-    pub async fn ensure_queue(&self, spec: &QueueSpec) -> Result<bool, Error> {
-        match self.describe_queue(&spec.name).await {
-            Err(error) if error.code() == Some(ErrorCode::NotFound) => {}
-            described => return described.map(|_| false),
-        }
-        match self.create_queue(spec).await {
-            Err(error) if error.code() == Some(ErrorCode::Exists) => Ok(false),
-            created => created.map(|_| true),
-        }
+        self.call_within::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec: spec.to_wire() }, time_to_create(spec)).await
     }
 
     /// Lists the queues.

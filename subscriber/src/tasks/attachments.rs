@@ -72,7 +72,7 @@ async fn start(connection: &Connection, subscriber: &mut HQueueSubscriber, endin
     let mut wait = Wait::new(&connection.spec.name);
     loop {
         let started = async {
-            connection.ensure_queue().await?;
+            connection.declare_queue().await?;
             if ending.is_cancelled() { Ok(()) } else { subscriber.start().await }
         };
         match started.await {

@@ -54,15 +54,18 @@ impl Tasks {
         self
     }
 
-    /// Sets how long a queue that this creates keeps a job, in whole seconds. The default is 7 days.
+    /// Sets how long the queue keeps finished jobs, in whole seconds and at least one. The default is 7 days.
+    ///
+    /// It also applies to an existing queue, unless it is shorter or an operator has set a TTL.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.connection = self.connection.without_feeders();
-        self.connection.spec.ttl_seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
+        self.connection.spec.ttl_seconds = i64::try_from(ttl.as_secs().max(1)).unwrap_or(i64::MAX);
         self
     }
 
-    /// Sets how long a queue that this creates remembers an [idempotency key](JobOptions::idempotency_key).
+    /// Sets how long the queue remembers an [idempotency key](JobOptions::idempotency_key). It applies to an existing queue as
+    /// [`ttl`](Self::ttl) does.
     ///
     /// Fails unless the window is from 2 minutes, which is the default and covers the retries of an enqueue, to 24 hours.
     pub fn dedup_window(mut self, window: Duration) -> Result<Self, Error> {

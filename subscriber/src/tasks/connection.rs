@@ -1,4 +1,4 @@
-//! The calls of the task layer to its queue. It connects, and creates the queue, on first use.
+//! The calls of the task layer to its queue. It connects, and declares the queue, on first use.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -13,8 +13,6 @@ use crate::put::Waiter;
 use crate::{Admin, DelayedPut, Error, ErrorCode, HQueue, JobStatus, Published, Queue, QueueSpec};
 
 const DEFAULT_PARTITIONS: i32 = 4;
-/// Jobs survive an outage of the workers over a long weekend.
-const DEFAULT_TTL_SECONDS: i64 = 7 * 86_400;
 /// Longer than a restart or a failover takes.
 const DEFAULT_RETRY: Duration = Duration::from_secs(30);
 
@@ -32,7 +30,6 @@ impl Connection {
         let spec = QueueSpec {
             name,
             partitions: DEFAULT_PARTITIONS,
-            ttl_seconds: DEFAULT_TTL_SECONDS,
             for_jobs: true,
             ..QueueSpec::default()
         };
@@ -45,7 +42,7 @@ impl Connection {
         }
     }
 
-    /// A feeder creates a missing queue, so connections with different settings for that cannot share one.
+    /// A feeder declares the queue, so connections with different settings for it cannot share one.
     pub(super) fn without_feeders(&self) -> Self {
         Self { feeders: Arc::default(), ..self.clone() }
     }
@@ -64,12 +61,12 @@ impl Connection {
         self.queue.get_or_try_init(|| Box::pin(open())).await
     }
 
-    pub(super) async fn ensure_queue(&self) -> Result<(), Error> {
-        match Box::pin(self.client().await?.admin().ensure_queue(&self.spec)).await {
+    pub(super) async fn declare_queue(&self) -> Result<(), Error> {
+        match Box::pin(self.client().await?.admin().declare_queue(&self.spec)).await {
             Err(Error::Refused { code: code @ ErrorCode::Forbidden, message }) => {
                 Err(Error::Refused { code, message: format!("cannot find or create queue {}: {message}", self.spec.name) })
             }
-            ensured => ensured.map(drop),
+            declared => declared,
         }
     }
 

@@ -16,5 +16,5 @@ var CancelJob any
 // CompareSchedule is the function compareSchedule of package hqueue.
 var CompareSchedule any
 
-// EnsureJobQueue is the function ensureJobQueue of package hqueue.
-var EnsureJobQueue any
+// DeclareJobQueue is the function declareJobQueue of package hqueue.
+var DeclareJobQueue any

@@ -58,14 +58,14 @@ type Machine struct {
 	waiting []*Job
 	active  []*Job
 	// reports holds the named jobs that have finished, oldest first.
-	reports         []report
-	lastOrphanID    int64
-	consumed        memory
-	isDraining      bool
+	reports      []report
+	lastOrphanID int64
+	consumed     memory
+	isDraining   bool
 	// hangsToRetire is zero if hung jobs never end the worker.
 	hangsToRetire int
-	isRetiring      bool
-	actions         []Action
+	isRetiring    bool
+	actions       []Action
 
 	unconfirmed  unconfirmed
 	lastJobEnded time.Time

@@ -7,7 +7,7 @@ import time
 import weakref
 from datetime import timedelta
 
-from . import _create, _runtime, _settings
+from . import _declare, _runtime, _settings
 from ._brokers import Brokers
 from ._credentials import Credentials
 from ._errors import ClosedError, Error
@@ -153,8 +153,8 @@ class BaseClient(Resource, _runtime.ForkAware):
         if self._brokers.is_closed:
             raise ClosedError("the client is closed")
 
-    async def _ensure_queue(self, name: str, partitions: int, ttl: float | timedelta) -> None:
-        await _create.ensure(self._brokers, name, _create.specify(name, partitions, ttl))
+    async def _ensure_queue(self, name: str, partitions: int, ttl: float | timedelta | None) -> None:
+        await _declare.Declaration(self._brokers, _declare.specify(name, partitions, ttl)).send()
 
 
 class BaseQueue:

@@ -135,11 +135,6 @@ class Identified(Struct):
     thrift_spec = _spec(cluster=(_fields.IDENTITY_CLUSTER_ID, TEXT), created_ms=(_fields.IDENTITY_QUEUE_CREATED_MS, I64))
 
 
-class Described(Struct):
-    created_ms: int | None = None
-    thrift_spec = _spec(created_ms=(_fields.QUEUE_DESCRIPTION_CREATED_MS, I64))
-
-
 class Subscription(Struct):
     name = ""
     topics: Sequence[bytes] = ()

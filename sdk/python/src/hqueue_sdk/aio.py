@@ -346,8 +346,10 @@ class Client(BaseClient, _Closing):
         """Returns the queue with this name. It makes no call, so a missing queue is reported by its first use."""
         return Queue(self, name)
 
-    async def ensure_queue(self, name: str, *, partitions: int, ttl: float | timedelta) -> Queue:
-        """Creates the queue if it is missing, to keep messages for `ttl` seconds. An existing queue is left as it is.
+    async def ensure_queue(self, name: str, *, partitions: int, ttl: float | timedelta | None = None) -> Queue:
+        """Creates the queue if it is missing. By default it keeps a message for 7 days, and until every subscriber has finished it.
+
+        With `ttl`, it keeps messages for that many seconds. An existing queue gets a longer TTL too, unless an operator has set its own.
 
         It needs the `admin` grant only if it has to create the queue.
         """

@@ -14,6 +14,9 @@ const COUNT_VALID_MS = 1000;
 /** Longer than a broker takes to refuse a put for a dead owner, so that a message does not alternate between two such partitions. */
 const AVOID_MS = 5000;
 
+/** Makes a lookup, and declares the queue if that is needed. */
+type WithQueue = (timeoutMs: number, lookUp: () => Promise<string[]>) => Promise<string[]>;
+
 export class Layout {
   readonly queue: string;
   /** Zero until a broker has answered. */
@@ -22,7 +25,7 @@ export class Layout {
   /** The owners for which a call is overdue. */
   readonly slowOwners = new Set<string>();
   readonly #link: Link;
-  readonly #create: ((timeoutMs: number) => Promise<unknown>) | undefined;
+  readonly #withQueue: WithQueue;
   /** Until when to avoid each partition number and each owner's address. */
   readonly #avoided = new Map<number | string, number>();
   /** The address is empty if the partition has no owner. */
@@ -33,11 +36,10 @@ export class Layout {
   #refreshing: Promise<HQueueError | undefined> | undefined;
   #turn = Math.floor(Math.random() * 2 ** 15);
 
-  /** `create` is called if the queue is missing. */
-  constructor(queue: string, link: Link, create?: (timeoutMs: number) => Promise<unknown>) {
+  constructor(queue: string, link: Link, withQueue: WithQueue = (_timeoutMs, lookUp) => lookUp()) {
     this.queue = queue;
     this.#link = link;
-    this.#create = create;
+    this.#withQueue = withQueue;
   }
 
   get isFresh(): boolean {
@@ -94,11 +96,7 @@ export class Layout {
 
   async #refresh(deadline: number): Promise<HQueueError | undefined> {
     try {
-      this.#owners = await this.#lookUp(deadline).catch(async (error) => {
-        if (!this.#create || !hasCode(error, "NOT_FOUND")) throw error;
-        await this.#create(Math.max(deadline - now(), 0));
-        return this.#lookUp(deadline);
-      });
+      this.#owners = await this.#withQueue(Math.max(deadline - now(), 0), () => this.#lookUp(deadline));
       this.count = Math.max(1, this.#owners.length);
       this.#isAllUp = !this.#owners.includes("");
       this.hasSeveralOwners = new Set(this.#owners).size > 1;

@@ -26,16 +26,19 @@ export class IdempotentCall {
   readonly #link: Link;
   readonly #layout: Layout;
   readonly #isBulk: boolean;
+  /** Whether the layout has to be read first in any case, because that declares the queue. */
+  readonly #needsLayout: boolean;
   /** Those that are not known to be stored. */
   #requests: Request[];
   #isInFlight = false;
   #mayRecount = true;
 
   /** A refusal stops a bulk call. Otherwise the jobs have different callers, so it fails only its own job. */
-  constructor(link: Link, layout: Layout, jobs: readonly Outgoing[], isBulk: boolean) {
+  constructor(link: Link, layout: Layout, jobs: readonly Outgoing[], isBulk: boolean, needsLayout: boolean) {
     this.#link = link;
     this.#layout = layout;
     this.#isBulk = isBulk;
+    this.#needsLayout = needsLayout;
     this.#requests = jobs.map((job) => ({ job, idempotencyKey: job.options.idempotencyKey ?? randomId() }));
   }
 
@@ -53,7 +56,7 @@ export class IdempotentCall {
 
   /** Throws the error that decides whether to try again. */
   async #attempt(deadline: number, limits: CallLimits): Promise<void> {
-    if (!this.#layout.isFresh && this.#requests.some(canMove)) await this.#recount(deadline);
+    if (!this.#layout.isFresh && (this.#needsLayout || this.#requests.some(canMove))) await this.#recount(deadline);
     let partition: number | undefined;
     for (const request of this.#requests.filter(canMove)) {
       partition ??= this.#layout.next();

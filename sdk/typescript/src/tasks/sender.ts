@@ -1,7 +1,8 @@
 // Stores and cancels the jobs of one queue through one client, and retries while the broker restarts.
 
-import { type Client, ensureJobQueue, sessionOf } from "../client";
-import { hasCode } from "../errors";
+import { type Client, sessionOf } from "../client";
+import { type Declaration, declareQueue } from "../declare";
+import { hasCode, HQueueError, withMaybeStored } from "../errors";
 import * as F from "../fields";
 import type { Data } from "../message";
 import type { CallOptions } from "../net/link";
@@ -20,28 +21,32 @@ import type { TasksOptions } from "./tasks";
 export class Sender {
   readonly client: Client;
   readonly #session: Session;
-  readonly #create: (options: CallOptions) => Promise<unknown>;
+  readonly #declaration: Declaration;
   readonly #layout: Layout;
   readonly #numbered: Numbered;
   readonly #named: Named;
   readonly #keys = new KeyOrder();
+  /** Whether the code has settings for the queue that no broker has got yet. */
+  #isDeclarationDue: boolean;
 
   constructor(client: Client, queue: string, { partitions, ttlMs, dedupWindowMs }: TasksOptions) {
     this.client = client;
     this.#session = sessionOf(client);
-    this.#create = (options) => ensureJobQueue(client, queue, { partitions, ttlMs, ...options }, dedupWindowMs);
-    this.#layout = new Layout(queue, this.#session.jobs, (timeoutMs) => this.#create({ timeoutMs }));
+    this.#declaration = { partitions, ttlMs, dedupWindowMs, purpose: "jobs" };
+    this.#isDeclarationDue = (ttlMs ?? dedupWindowMs) !== undefined;
+    this.#layout = new Layout(queue, this.#session.jobs, (timeoutMs, lookUp) => this.withQueue({ timeoutMs }, lookUp));
     this.#numbered = new Numbered(this.#session, this.#layout);
     this.#named = new Named(this.#session, queue, (options, call) => this.withQueue(options, call));
   }
 
-  /** Creates the queue only if the call finds it missing, so an existing queue needs no further grant or round trip. */
+  /** Unless the code has settings for the queue, it is declared only if the call finds it missing, which saves a round trip. */
   async withQueue<T>(options: CallOptions, call: () => Promise<T>): Promise<T> {
+    if (this.#isDeclarationDue) await this.#declare(options);
     try {
       return await call();
     } catch (error) {
       if (!hasCode(error, "NOT_FOUND")) throw error;
-      await this.#create(options);
+      await this.#declare(options);
       return call();
     }
   }
@@ -81,11 +86,21 @@ export class Sender {
     return (await this.#session.queries.call("compareSchedule", args.finish(), true, options)).text(RESULT) ?? "";
   }
 
+  async #declare(options: CallOptions): Promise<void> {
+    try {
+      await declareQueue(this.#session, this.#layout.queue, this.#declaration, options);
+    } catch (error) {
+      // No job has been sent yet.
+      throw error instanceof HQueueError ? withMaybeStored(error, false) : error;
+    }
+    this.#isDeclarationDue = false;
+  }
+
   #store(jobs: readonly Outgoing[], timeoutMs: number, signal: AbortSignal | undefined, isBulk: boolean): Promise<unknown> {
     const idempotent = jobs.filter((job) => job.way !== "numbered");
     if (idempotent.length === 0) return this.#numbered.store(jobs, timeoutMs, signal);
     const numbered = jobs.filter((job) => job.way === "numbered");
-    const stored = new IdempotentCall(this.#session.jobs, this.#layout, idempotent, isBulk).store(timeoutMs, signal);
+    const stored = new IdempotentCall(this.#session.jobs, this.#layout, idempotent, isBulk, this.#isDeclarationDue).store(timeoutMs, signal);
     return numbered.length === 0 ? stored : Promise.all([stored, this.#numbered.store(numbered, timeoutMs, signal)]);
   }
 }

@@ -1,7 +1,8 @@
 // The task layer: named functions that run as jobs.
 
 import { checkInteger, checkText } from "../check";
-import { Client, type QueueOptions } from "../client";
+import { Client } from "../client";
+import type { QueueOptions } from "../declare";
 import { hasCode } from "../errors";
 import { checkJobId, type JobStatus } from "../job-status";
 import { Log, type Logger } from "../log";
@@ -26,9 +27,9 @@ import { Sender } from "./sender";
 import { Startup } from "./startup";
 import type { DeclaredTask, Job, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
 
-/** The settings of {@link Tasks}. `partitions`, `ttlMs` and `dedupWindowMs` apply only if the queue has to be created. */
+/** The settings of {@link Tasks}. `ttlMs` never deletes an unfinished job. */
 export interface TasksOptions extends QueueOptions {
-  /** How long an idempotency key is remembered, from 2 minutes, the default, to 24 hours. */
+  /** How long an idempotency key is remembered, from 2 minutes, the default, to 24 hours. It applies to an existing queue as `ttlMs` does. */
   dedupWindowMs?: number | undefined;
   /** The client to use, which `close` then leaves open. By default one is created on first use, from `HQUEUE_CONNECT` and the other variables. */
   client?: Client | undefined;

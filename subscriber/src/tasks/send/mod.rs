@@ -61,6 +61,8 @@ struct Feeder {
     requests: JoinSet<Answer>,
     /// Whether there was more than one job when calls were last started.
     is_busy: bool,
+    /// Whether the code has settings for the queue that this feeder has not sent yet.
+    is_declaration_due: bool,
 }
 
 impl Feeder {
@@ -72,7 +74,8 @@ impl Feeder {
                 Err(error) => backlog.fail_due(&error),
             }
         };
-        let mut feeder = Self { connection, backlog, calls: Calls::default(), sender, requests: JoinSet::new(), is_busy: false };
+        let is_declaration_due = connection.spec.has_settings();
+        let mut feeder = Self { connection, backlog, calls: Calls::default(), sender, requests: JoinSet::new(), is_busy: false, is_declaration_due };
         loop {
             feeder.step().await;
         }
@@ -128,8 +131,12 @@ impl Feeder {
     }
 
     async fn look_up(&mut self) -> Result<(), Error> {
+        if self.is_declaration_due {
+            self.connection.declare_queue().await?;
+            self.is_declaration_due = false;
+        }
         match self.sender.routes.load().await {
-            Err(error) if error.code() == Some(ErrorCode::NotFound) => self.connection.ensure_queue().await?,
+            Err(error) if error.code() == Some(ErrorCode::NotFound) => self.connection.declare_queue().await?,
             loaded => return loaded,
         }
         self.sender.routes.load().await

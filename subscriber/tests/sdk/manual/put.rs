@@ -3,7 +3,7 @@ use std::time::Duration;
 use hqueue::{Error, HQueue, NewMessage, PublishOptions, QueueSpec, Target};
 
 pub async fn put(client: &HQueue) -> Result<(), Error> {
-    let spec = QueueSpec { name: "orders".into(), partitions: 4, ttl_seconds: 86_400, ..QueueSpec::default() };
+    let spec = QueueSpec { name: "orders".into(), partitions: 4, ..QueueSpec::default() };
     client.admin().ensure_queue(&spec).await?;
     let orders = client.queue("orders")?;
 

@@ -20,7 +20,7 @@ impl MessageListener for Billing {
 
 pub async fn serve(client: &HQueue, shutdown: impl Future) -> Result<(), Error> {
     for name in ["orders", "invoices"] {
-        let spec = QueueSpec { name: name.into(), partitions: 4, ttl_seconds: 86_400, ..QueueSpec::default() };
+        let spec = QueueSpec { name: name.into(), partitions: 4, ..QueueSpec::default() };
         client.admin().ensure_queue(&spec).await?;
     }
     let invoices = client.queue("invoices")?.producer(ProducerOptions::default())?;

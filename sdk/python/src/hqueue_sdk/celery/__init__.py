@@ -9,7 +9,7 @@ These keys go in `broker_transport_options`, or in the query of the URL, which t
 
 - `tls`, `tls_ca`, `tls_cert`, `tls_key` and `token_file`: as in `hqueue_sdk.connect`. By default, they come from the `HQUEUE_` variables.
 - `queue_prefix`: goes before each queue's name, which separates applications that share brokers. By default, there is none.
-- `partitions` and `ttl`: the settings of new task queues, by default 4 and 7 days. `ttl` is in seconds.
+- `partitions` and `ttl`: as for `hqueue_sdk.tasks.Tasks`, by default 4 and 7 days. `ttl` is in seconds.
 - `retry_for`: the seconds for which a task or a connected client retries a send, by default 30 and at most 60. Celery's own retries
   follow, which can store a task twice, and then `OperationalError`. A process that has never connected raises after about a second.
 

@@ -11,7 +11,7 @@ from celery.exceptions import ImproperlyConfigured
 from celery.utils.serialization import strtobool
 
 from .._settings import File
-from ..tasks._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, DEFAULT_TTL
+from ..tasks._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS
 
 _PARSERS: dict[str, Callable[[str], object]] = {"tls": strtobool, "partitions": int, "ttl": float, "retry_for": float}
 """For the options in a URL that are not strings."""
@@ -29,7 +29,7 @@ class Settings:
     token_file: File | None = None
     queue_prefix: str = ""
     partitions: int = DEFAULT_PARTITIONS
-    ttl: float | timedelta = DEFAULT_TTL
+    ttl: float | timedelta | None = None
     retry_for: float = DEFAULT_RETRY_SECONDS
 
     def queue_name(self, name: str) -> str:

@@ -14,7 +14,7 @@ from .._policy import Policy
 from .._registration import Options
 from ..tasks._listener import Hook
 from ..tasks._request import Request, SetHeaders
-from ..tasks._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, DEFAULT_TTL, Sender, client_timeout
+from ..tasks._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, Sender, client_timeout
 
 _clients: dict[str, Client] = {}
 """Django creates a backend for each thread, and those with the same settings share a client."""
@@ -25,7 +25,7 @@ class Settings:
     connect: Mapping[str, Any] = field(default_factory=dict)
     queue_prefix: str = ""
     partitions: int = DEFAULT_PARTITIONS
-    ttl: float | timedelta = DEFAULT_TTL
+    ttl: float | timedelta | None = None
     retry_for: float = DEFAULT_RETRY_SECONDS
     outbox: str | None = None
     imports: Sequence[str] = ()

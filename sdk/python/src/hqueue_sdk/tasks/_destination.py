@@ -11,7 +11,7 @@ import itertools
 from collections import deque
 from queue import Empty, SimpleQueue
 
-from .. import _create, _put, _runtime
+from .. import _declare, _put, _runtime
 from .._brokers import Brokers
 from .._delivery import Batch
 from .._message import Receipt
@@ -30,26 +30,23 @@ _IGNORE_EMPTY = contextlib.suppress(Empty, IndexError)
 
 
 class Destination(_runtime.ForkAware):
-    def __init__(self, brokers: Brokers, queue: str, spec: _create.Spec, retry_for: float) -> None:
+    def __init__(self, brokers: Brokers, queue: str, spec: _declare.Spec, retry_for: float) -> None:
         self.brokers = brokers
         self.retry_for = retry_for
         self.time_limit = max(retry_for, MIN_TIMEOUT_SECONDS) if retry_for else brokers.timeout
         """After this time, even a try that is in progress is given up."""
         self.queue = queue
-        self._spec = spec
+        self.declaration = _declare.Declaration(brokers, spec)
         super().__init__()
 
     def _reset(self) -> None:
         self._routes = Routes(self.brokers, self.queue, 1, is_pooled=True)
-        self.publisher = JobPublisher(self._routes, self._spec, self.retry_for, self.time_limit)
+        self.publisher = JobPublisher(self._routes, self.declaration, self.retry_for, self.time_limit)
         self._first_turns = new_turns()
         """The publisher places a job again if its first try is not sent. With shared turns, such jobs would skip every other partition."""
         self._waiting: deque[Caller] = deque()
         self._latest: JobCall | None = None
         self._waking: asyncio.AbstractEventLoop | None = None
-
-    async def create(self) -> None:
-        await _create.ensure(self.brokers, self.queue, self._spec)
 
     def submit(self, caller: Caller, wake: Action) -> None:
         caller.wake = wake

@@ -9,7 +9,8 @@ import time
 from collections import deque
 from collections.abc import Iterable
 
-from .. import _create, _put, _runtime
+from .. import _put, _runtime
+from .._declare import Declaration
 from .._delivery import Batch
 from .._errors import Error, ErrorCode, NetworkError, has_code, is_transient
 from .._publish_call import Call, Numbering, Result
@@ -42,14 +43,14 @@ class JobPublisher(Publisher):
     _call_type = JobCall
     _refusals_of_one = (ErrorCode.TOO_LARGE, ErrorCode.NO_SPACE, ErrorCode.INVALID)
 
-    def __init__(self, routes: Routes, spec: _create.Spec, retry_for: float, time_limit: float) -> None:
+    def __init__(self, routes: Routes, declaration: Declaration, retry_for: float, time_limit: float) -> None:
         super().__init__(routes, retry_for, lambda _, entries, result: self._finish(entries, result))
         self.inbox: deque[Caller] = deque()
         """Any thread can append to this, and then calls `wake`."""
         self.numberings: deque[Numbering] = deque()
         """Those that are free for a first try. They are reused, because the broker keeps an entry for each one that it sees."""
         self._adopted: dict[Numbering, list[Lane]] = {}
-        self._spec = spec
+        self._declaration = declaration
         self._time_limit = time_limit
         self._callers: dict[Caller, None] = {}
         """Those that have unfinished jobs, oldest first."""
@@ -141,12 +142,14 @@ class JobPublisher(Publisher):
         self.dispatch()
 
     async def _count_or_create(self, patience: Patience) -> None:
+        if self._declaration.is_due:
+            await self._declaration.send()
         try:
             await self._routes.count(patience)
         except Error as error:
             if not has_code(error, ErrorCode.NOT_FOUND):
                 raise
-            await _create.ensure(self._routes.brokers, self._routes.queue, self._spec)
+            await self._declaration.send()
             await self._routes.count(patience)
 
     def _take_placeable(self) -> list[Entry]:

@@ -72,11 +72,13 @@ class Tries:
         pauses = backoffs()
         while True:
             try:
+                if self._may_create and self._destination.declaration.is_due:
+                    await self._destination.declaration.send()
                 return await self._destination.brokers.call(method, returns, *arguments, patience=self._patience, progress=self._progress)
             except Error as error:
                 if self._may_create and has_code(error, ErrorCode.NOT_FOUND):
                     self._may_create = False
-                    await self._destination.create()
+                    await self._destination.declaration.send()
                     continue
                 self._last_error = error
                 self._maybe_stored |= error.maybe_stored

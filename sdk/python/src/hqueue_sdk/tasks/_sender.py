@@ -5,7 +5,7 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TypeVar
 
-from .. import _cancel, _create, _job_status, _named
+from .. import _cancel, _declare, _job_status, _named
 from .._blocking import Client, Queue
 from .._errors import Error, ErrorCode, has_code
 from .._job_status import JobStatus
@@ -20,14 +20,13 @@ T = TypeVar("T")
 
 SUBSCRIBER = "tasks"
 DEFAULT_PARTITIONS = 4
-DEFAULT_TTL = timedelta(days=7)
 DEFAULT_RETRY_SECONDS = 30.0
 _MAX_RETRY_SECONDS = 60
 """The last try of a delayed job then falls well within the default deduplication window of two minutes."""
 _TRY_SECONDS = 30
 """The client's default timeout, for which one try can wait for a broker."""
 
-_destinations: weakref.WeakKeyDictionary[Client, dict[tuple[_create.Spec, float], Destination]] = weakref.WeakKeyDictionary()
+_destinations: weakref.WeakKeyDictionary[Client, dict[tuple[_declare.Spec, float], Destination]] = weakref.WeakKeyDictionary()
 """Senders with the same client and settings share their batches and producer ids, even if each lives for only one enqueue."""
 
 
@@ -48,7 +47,7 @@ def dedup_window_ms(window: float | timedelta | None) -> int | None:
 
 class Sender:
     def __init__(
-        self, name: str, client: Client | None, partitions: int, ttl: float | timedelta, retry_for: float, dedup_ms: int | None = None
+        self, name: str, client: Client | None, partitions: int, ttl: float | timedelta | None, retry_for: float, dedup_ms: int | None = None
     ) -> None:
         if client is not None and not isinstance(client, Client):
             raise TypeError("client must be a hqueue_sdk.Client, also in asyncio code")
@@ -73,7 +72,7 @@ class Sender:
     @property
     def destination(self) -> Destination:
         if self._destination is None:
-            settings = (_create.specify(self.name, self._partitions, self._ttl, for_jobs=True, dedup_ms=self._dedup_ms), self._retry_for)
+            settings = (_declare.specify(self.name, self._partitions, self._ttl, for_jobs=True, dedup_ms=self._dedup_ms), self._retry_for)
             known = _destinations.setdefault(self.client, {})
             self._destination = known.get(settings) or known.setdefault(settings, Destination(self.client._brokers, self.name, *settings))
         return self._destination
@@ -87,13 +86,16 @@ class Sender:
         return Sender(self.name, None, self._partitions, self._ttl, self._retry_for, self._dedup_ms)
 
     def with_queue(self, call: Callable[[Queue], T]) -> T:
-        """Creates the queue only if the call finds it missing, so an existing queue needs no further grant or round trip."""
+        """Unless the code has settings for the queue, it is declared only if the call finds it missing, which saves a round trip."""
+        declaration = self.destination.declaration
+        if declaration.is_due:
+            block_on(declaration.send())
         try:
             return call(self.queue)
         except Error as error:
             if not has_code(error, ErrorCode.NOT_FOUND):
                 raise
-            block_on(self.destination.create())
+            block_on(declaration.send())
             return call(self.queue)
 
     def put(self, request: Request) -> Receipt:

@@ -21,7 +21,7 @@ from ._listener import Hook, Listener
 from ._outlet import Outlet
 from ._recording import Recorder, Recording
 from ._request import Request, SetHeaders, check_set_headers
-from ._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, DEFAULT_TTL, Sender, dedup_window_ms
+from ._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, Sender, dedup_window_ms
 from ._task import PreparedJob, Task
 from ._worker import Subscription, Worker
 
@@ -38,8 +38,9 @@ class Tasks:
 
     - `client` is a blocking `hqueue_sdk.Client`, also in asyncio code. Without one, it connects on first use, through HQUEUE_CONNECT and
       the other variables that `hqueue_sdk.connect` reads.
-    - `partitions` and `ttl` are the settings of the queue, if it has to be created.
-    - `dedup_window` is how long a queue that it creates remembers an idempotency key: from 2 minutes, the default, to 24 hours.
+    - `partitions` applies if the queue has to be created.
+    - `ttl` is how long the queue keeps finished jobs, by default 7 days. `dedup_window` is how long it remembers an idempotency key: from
+      2 minutes, the default, to 24 hours. Both also apply to an existing queue, unless they are shorter or an operator has set its own.
     - `retry_for` is the seconds for which an enqueue, a cancel or a status call is retried, at most 60. With 0, it is tried once.
     - `around` is called with each job's message, and returns a context manager in which the task runs. If that swallows an exception, the
       job has succeeded. The hook runs on the job's thread, and an async task sees the context variables that it has set.
@@ -57,7 +58,7 @@ class Tasks:
         *,
         client: Client | None = None,
         partitions: int = DEFAULT_PARTITIONS,
-        ttl: float | timedelta = DEFAULT_TTL,
+        ttl: float | timedelta | None = None,
         retry_for: float = DEFAULT_RETRY_SECONDS,
         around: Hook | None = None,
         set_headers: SetHeaders | None = None,

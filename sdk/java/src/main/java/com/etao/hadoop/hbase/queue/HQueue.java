@@ -189,36 +189,33 @@ public final class HQueue implements Queue {
 
   @Override
   public boolean createIfMissing(int partitions, Duration ttl) throws HQueueException {
-    return createIfMissing(partitions, ttl, null, "");
+    return createIfMissing(new QueueDeclaration(partitions, Objects.requireNonNull(ttl, "ttl"), null, null));
   }
 
-  /** A null {@code dedupWindow} is the broker's default. */
-  boolean createIfMissing(int partitions, Duration ttl, Duration dedupWindow, String purpose) throws HQueueException {
-    Encoder.Fields spec = out -> {
-      out.string(FieldIds.QUEUE_SPEC_NAME, name)
-          .i32(FieldIds.QUEUE_SPEC_PARTITIONS, partitions)
-          .i64(FieldIds.QUEUE_SPEC_TTL_SECONDS, ttl.getSeconds())
-          .mapByName(FieldIds.QUEUE_SPEC_CONFIGURATION, Collections.emptyMap())
-          .string(FieldIds.QUEUE_SPEC_PURPOSE, purpose);
-      if (dedupWindow != null) {
-        out.i64(FieldIds.QUEUE_SPEC_DEDUP_WINDOW_MS, dedupWindow.toMillis());
-      }
-    };
-    // Asking first needs no admin grant.
-    return !succeeds("describeQueue", out -> out.string(FieldIds.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name), Code.NOT_FOUND)
-        && succeeds("createQueue", out -> out.struct(FieldIds.CREATE_QUEUE_ARGS_SPEC, spec), Code.EXISTS);
+  @Override
+  public boolean createIfMissing(int partitions) throws HQueueException {
+    return createIfMissing(new QueueDeclaration(partitions, null, null, null));
   }
 
-  /** Returns false if the call fails with the expected code. */
-  private boolean succeeds(String method, Encoder.Fields arguments, Code expected) throws HQueueException {
+  private boolean createIfMissing(QueueDeclaration declaration) throws HQueueException {
+    // The reply to a declaration does not say whether it has created the queue.
+    boolean isMissing = isMissing();
+    if (isMissing || declaration.hasSettings()) {
+      declaration.send(this, patienceMs);
+    }
+    return isMissing;
+  }
+
+  boolean isMissing() throws HQueueException {
+    Encoder.Fields arguments = out -> out.string(FieldIds.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name);
     try {
-      brokers.tryInTurn(true, patienceMs, connection -> connection.call(method, arguments, null), value -> null);
-      return true;
+      brokers.tryInTurn(true, patienceMs, connection -> connection.call("describeQueue", arguments, null), value -> null);
+      return false;
     } catch (HQueueException error) {
-      if (error.getCode() != expected) {
+      if (error.getCode() != Code.NOT_FOUND) {
         throw error;
       }
-      return false;
+      return true;
     }
   }
 

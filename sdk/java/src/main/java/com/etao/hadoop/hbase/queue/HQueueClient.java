@@ -23,7 +23,7 @@ import java.util.stream.Collectors;
  *     .onError(error -> System.err.println(error.getCode() + ": " + error.getMessage()))
  *     .buildClient();
  * Queue emails = shared.queue("emails");
- * emails.createIfMissing(4, Duration.ofDays(1));
+ * emails.createIfMissing(4);
  * HQueueSubscriber mailer = emails.subscribe(new Subscription("mailer"), message -> shared.stop("one is enough"));
  * System.out.println(mailer.getState() + " with a lag of " + emails.getLag("mailer").getMessages());
  * emails.put(new Message("welcome", "customer-42"));

@@ -18,11 +18,11 @@ public final class JobSender {
 
   final HQueue queue;
   final int retryForMs;
-  private final int partitions;
-  private final Duration ttl;
-  private final Duration dedupWindow;
+  private final QueueDeclaration declaration;
   private final Routes routes;
   private final JobPublisher publisher;
+  /** Whether the code has settings for the queue that no broker has got yet. */
+  private volatile boolean isDeclarationDue;
 
   /**
    * One try of a call that is safe to repeat.
@@ -33,17 +33,11 @@ public final class JobSender {
     T make(int patienceMs) throws HQueueException;
   }
 
-  /** {@code partitions} and {@code ttl} apply if the queue has to be created. */
-  public JobSender(HQueueClient client, String name, int partitions, Duration ttl, Duration retryFor) {
-    this(client, name, partitions, ttl, retryFor, null);
-  }
-
-  /** {@code dedupWindow} applies if the queue has to be created. Null is the broker's default. */
+  /** {@code ttl} and {@code dedupWindow} are null if the code does not give them. */
   public JobSender(HQueueClient client, String name, int partitions, Duration ttl, Duration retryFor, Duration dedupWindow) {
     queue = new HQueue(client, name, false, 0);
-    this.partitions = partitions;
-    this.ttl = ttl;
-    this.dedupWindow = dedupWindow;
+    declaration = new QueueDeclaration(partitions, ttl, dedupWindow, "jobs");
+    isDeclarationDue = declaration.hasSettings();
     retryForMs = Threads.millis(retryFor);
     routes = new Routes(queue);
     publisher = new JobPublisher(this, routes);
@@ -80,7 +74,7 @@ public final class JobSender {
       placesOthers |= put.key == null;
     }
     try {
-      if ((placesKeys || placesOthers) && routes.count() == 0) {
+      if (isDeclarationDue || ((placesKeys || placesOthers) && routes.count() == 0)) {
         retry(this::locate);
       } else if (placesKeys) {
         // An old count does no harm to jobs without a key.
@@ -217,29 +211,31 @@ public final class JobSender {
     return new HQueue(queue.client, queue.name, false, 0, patienceMs);
   }
 
-  /** Throws {@code missing} if the application lacks the grant. */
-  public void createQueue(HQueueException missing, int patienceMs) throws HQueueException {
+  /** Fails with {@code NOT_FOUND} if the queue is missing and the application may not create it. */
+  private void declare(int patienceMs) throws HQueueException {
     try {
-      // The broker reports a queue with this mark while it has no subscriber.
-      open(patienceMs).createIfMissing(partitions, ttl, dedupWindow, "jobs");
+      declaration.send(queue, patienceMs);
+      isDeclarationDue = false;
     } catch (HQueueException error) {
-      if (error.getCode() != Code.FORBIDDEN) {
+      if (error.getCode() != Code.FORBIDDEN || !open(patienceMs).isMissing()) {
         throw error.withoutEffect();
       }
-      missing.addSuppressed(error);
-      throw missing;
+      throw new HQueueException(Code.NOT_FOUND, "there is no queue " + queue.name + ", and it cannot be created: " + error.getMessage(), error);
     }
   }
 
-  /** Trying the call first costs nothing, and needs no further grant, if the queue exists. */
+  /** Unless the code has settings for the queue, it is declared only if the call finds it missing, which saves a round trip. */
   public <T> T creatingIfMissing(int patienceMs, Try<T> call) throws HQueueException {
+    if (isDeclarationDue) {
+      declare(patienceMs);
+    }
     try {
       return call.make(patienceMs);
     } catch (HQueueException missing) {
       if (missing.getCode() != Code.NOT_FOUND) {
         throw missing;
       }
-      createQueue(missing, patienceMs);
+      declare(patienceMs);
     }
     return call.make(patienceMs);
   }

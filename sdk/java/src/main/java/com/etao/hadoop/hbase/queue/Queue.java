@@ -136,7 +136,15 @@ public interface Queue extends Closeable {
   int getPartitionCount() throws HQueueException;
 
   /**
-   * Creates the queue unless it exists, and returns whether it did. An existing queue keeps its settings, and needs no admin grant.
+   * Creates the queue unless it exists, and returns whether it was missing. It needs the admin grant only then. A new queue keeps a message for
+   * 7 days, and until every subscriber has finished it.
+   */
+  default boolean createIfMissing(int partitions) throws HQueueException {
+    throw new UnsupportedOperationException("createIfMissing");
+  }
+
+  /**
+   * Like {@link #createIfMissing(int)}, with a TTL. That also applies to an existing queue, unless it is shorter or an operator has set one.
    *
    * @param ttl how long a message is kept, at least one second
    */

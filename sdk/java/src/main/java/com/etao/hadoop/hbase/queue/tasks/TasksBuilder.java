@@ -12,7 +12,7 @@ public final class TasksBuilder {
   final JsonCodec codec;
   HQueueClient client;
   int partitions = 4;
-  Duration ttl = Duration.ofDays(7);
+  Duration ttl;
   Duration retryFor = Duration.ofSeconds(30);
   Duration dedupWindow;
   boolean lossyArguments;
@@ -35,14 +35,14 @@ public final class TasksBuilder {
     return this;
   }
 
-  /** How long jobs are kept, if the queue has to be created. Default: 7 days. */
+  /** How long finished jobs are kept. It also applies to an existing queue, unless it is shorter or an operator has set one. Default: 7 days. */
   public TasksBuilder ttl(Duration time) {
     require(time.getSeconds() >= 1, "a TTL is at least 1 second, not " + time);
     ttl = time;
     return this;
   }
 
-  /** How long an idempotency key is remembered, if the queue has to be created: from 2 minutes, which is the default, to 24 hours. */
+  /** How long an idempotency key is remembered: from 2 minutes, the default, to 24 hours. It applies to an existing queue as {@link #ttl} does. */
   public TasksBuilder dedupWindow(Duration time) {
     require(time.compareTo(Limits.MIN_DEDUP_WINDOW) >= 0 && time.compareTo(Limits.MAX_DEDUP_WINDOW) <= 0,
         "a deduplication window is 2 minutes to 24 hours, not " + time);
