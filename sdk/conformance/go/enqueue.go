@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"os"
 	"slices"
@@ -122,16 +121,21 @@ func parseJobOptions(words []string) tasks.JobOptions {
 
 var transactions = map[string]tasks.Transaction{"fake": tasks.SQL[any](fakeTransaction{}), "autocommit": tasks.SQL[any](fakePool{})}
 
-// A fakePool has the method by which the SDK knows a *sql.DB.
-type fakePool struct {
-	fakeTransaction
-}
+// A fakePool refuses a savepoint, as PostgreSQL does outside a transaction.
+type fakePool struct{}
 
-func (fakePool) Stats() sql.DBStats {
-	return sql.DBStats{}
+func (fakePool) ExecContext(ctx context.Context, statement string, parameters ...any) (any, error) {
+	if strings.HasPrefix(statement, "SAVEPOINT") {
+		return nil, errors.New("SAVEPOINT can only be used in transaction blocks")
+	}
+	return fakeTransaction{}.ExecContext(ctx, statement, parameters...)
 }
 
 type fakeTransaction struct{}
+
+func (fakeTransaction) Rollback() error {
+	return nil
+}
 
 func (fakeTransaction) ExecContext(_ context.Context, statement string, parameters ...any) (any, error) {
 	say("statement", statement)

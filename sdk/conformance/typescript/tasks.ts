@@ -22,8 +22,14 @@ const fakeTransaction = {
 };
 
 const transactions: Record<string, EnqueueOptions["transaction"]> = {
-  fake: fakeTransaction,
-  autocommit: Object.assign({ getTransactionStatus: () => "I" }, fakeTransaction),
+  fake: Object.assign({ readyForQuery: true, getTransactionStatus: () => "T" }, fakeTransaction),
+  autocommit: {
+    // Outside a transaction, PostgreSQL forgets a local setting at once, and a statement that depends on it fails.
+    async query(text, values) {
+      if (text.includes("current_setting")) throw Object.assign(new Error("invalid input syntax"), { code: "22P02" });
+      if (!text.includes("set_config")) await fakeTransaction.query(text, values);
+    },
+  },
 };
 
 function optionalNumber(text: string | undefined): number | undefined {

@@ -22,10 +22,13 @@ const bulkStatement = "SELECT hqueue_outbox.put($1::text, job->>0, job->>1, job-
 	"coalesce((job->>4)::interval, make_interval(secs => extract(epoch FROM (job->>5)::timestamptz - clock_timestamp())))) " +
 	"FROM jsonb_array_elements($2::text::jsonb) WITH ORDINALITY AS jobs (job, place) ORDER BY place"
 
+// probeStatement fails outside a transaction, and has no effect inside one.
+const probeStatement = "SAVEPOINT hqueue_probe; RELEASE hqueue_probe"
+
 // A Transaction runs a statement in the caller's PostgreSQL transaction. [SQL] and [Pgx] make one.
 //
-// With either, an enqueue fails for a pool or a connection outside a transaction, because a rollback could not undo the job. They cannot
-// detect that for a *sql.Conn of a driver other than pgx.
+// With either, an enqueue fails for a pool or a connection outside a transaction, because a rollback could not undo the job. Unless the
+// handle has a method Rollback, as the drivers' transactions do, they ask the database about that, which takes another round trip.
 type Transaction func(ctx context.Context, statement string, arguments ...any) error
 
 // MarshalJSON lets [JobOptions] be written as JSON. It fails unless the transaction is nil, because JSON would lose it.
@@ -51,12 +54,26 @@ func Pgx[R any](tx interface {
 }
 
 func adapt[R any](handle any, exec func(context.Context, string, ...any) (R, error)) Transaction {
+	// Such a handle refuses statements once its transaction has ended.
+	isTransaction := canRollBack(handle)
 	return func(ctx context.Context, statement string, arguments ...any) error {
-		if isAutoCommitting(handle) {
-			return fmt.Errorf("a %T is not in a transaction, so a rollback could not undo the job: pass the result of Begin", handle)
+		if !isTransaction {
+			if _, err := exec(ctx, probeStatement); err != nil {
+				return fmt.Errorf("a %T is not in a transaction that could undo the job, so pass the result of Begin: %w", handle, err)
+			}
 		}
 		_, err := exec(ctx, statement, arguments...)
 		return err
+	}
+}
+
+// canRollBack recognizes the transactions of database/sql and pgx.
+func canRollBack(handle any) bool {
+	switch handle.(type) {
+	case interface{ Rollback() error }, interface{ Rollback(context.Context) error }:
+		return true
+	default:
+		return false
 	}
 }
 

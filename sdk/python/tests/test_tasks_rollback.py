@@ -176,3 +176,34 @@ def test_a_job_that_the_database_refuses_fails_the_earlier_ones(shop):
             shop.tasks.enqueue_many(jobs)
     assert [each.index for each in raised.value.failed] == [0, 1, 2, 3]
     assert shop.committed() == []
+
+
+def test_a_pipeline_in_autocommit_needs_a_transaction(shop):
+    with psycopg.connect(shop.url, autocommit=True) as connection, connection.pipeline():
+        note = shop.note.using(transaction=connection)
+        connection.execute("SELECT 1")
+        with refused():
+            note.enqueue("at once")
+        for end in ("ROLLBACK", "COMMIT"):
+            connection.execute("BEGIN")
+            note.enqueue(end)
+            connection.execute(end)
+            with refused():
+                note.enqueue("too late")
+        with connection.transaction():
+            note.enqueue("in a block")
+    assert shop.committed() == ["COMMIT", "in a block"]
+
+
+def test_an_async_pipeline_in_autocommit_needs_a_transaction(shop):
+    async def main():
+        async with await psycopg.AsyncConnection.connect(shop.url, autocommit=True) as connection, connection.pipeline():
+            note = shop.note.using(transaction=connection)
+            await connection.execute("SELECT 1")
+            with refused():
+                await note.aenqueue("at once")
+            async with connection.transaction():
+                await note.aenqueue("in a block")
+
+    asyncio.run(main())
+    assert shop.committed() == ["in a block"]

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { drizzle } from "drizzle-orm/node-postgres";
-import { Tasks, type Transaction } from "hqueue-sdk";
+import { EnqueueManyError, Tasks, type Transaction } from "hqueue-sdk";
 import knex from "knex";
 import pg from "pg";
 import postgres from "postgres";
@@ -98,6 +98,47 @@ test("pools, connections and query builders", async (t) => {
     await ping.enqueue(undefined, { transaction: client });
     await client.query("COMMIT");
     assert.equal((await valuesIn("refused")).length, 1);
+  });
+
+  await t.test("an adapter of a pool is refused", async () => {
+    const transaction: Transaction = { query: (text, values) => pool.query(text, values) };
+    await assert.rejects(new Tasks("wrapped").declare("ping").enqueue(undefined, { transaction }), /not in a transaction/);
+    assert.deepEqual(await valuesIn("wrapped"), []);
+  });
+
+  await t.test("an enqueue after a COMMIT that is in progress or has failed is refused", async (inner) => {
+    const ping = new Tasks("late").declare("ping");
+    const transaction = await pool.connect();
+    atEnd(inner, () => transaction.release());
+    const isRefused = () => assert.rejects(ping.enqueue(undefined, { transaction }), { name: "TypeError", message: /not in a transaction/ });
+    await transaction.query("BEGIN");
+    await Promise.all([transaction.query("COMMIT"), isRefused()]);
+    await transaction.query("BEGIN; CREATE TABLE twice (n int UNIQUE DEFERRABLE INITIALLY DEFERRED); INSERT INTO twice VALUES (1), (1)");
+    await transaction.query("COMMIT").then(() => assert.fail("the commit has succeeded"), isRefused);
+    assert.deepEqual(await valuesIn("late"), []);
+  });
+
+  await t.test("enqueues that are not awaited stay between BEGIN and COMMIT", async (inner) => {
+    const count = new Tasks("queued").declare<{ n: number }>("count");
+    const transaction = await pool.connect();
+    atEnd(inner, () => transaction.release());
+    const values = [{ n: 1 }, { n: 2 }];
+    await Promise.all([transaction.query("BEGIN"), ...values.map((each) => count.enqueue(each, { transaction })), transaction.query("COMMIT")]);
+    assert.deepEqual(await valuesIn("queued"), values);
+  });
+
+  await t.test("a ROLLBACK during a bulk call leaves none of its jobs", async (inner) => {
+    const tasks = new Tasks("raced");
+    const ping = tasks.declare("ping");
+    const transaction = await pool.connect();
+    atEnd(inner, () => transaction.release());
+    await transaction.query("BEGIN");
+    const stored = tasks.enqueueMany(Array.from({ length: 3000 }, () => ping.job(undefined, { transaction })));
+    const [error] = await Promise.all([stored.catch((thrown: unknown) => thrown), transaction.query("ROLLBACK")]);
+    assert.ok(error instanceof EnqueueManyError);
+    assert.match(error.message, /of which 1000 are stored only if their transaction commits: .*not in a transaction/);
+    assert.ok(error.failures.every(({ maybeStored }) => !maybeStored));
+    assert.deepEqual(await valuesIn("raced"), []);
   });
 });
 

@@ -24,13 +24,14 @@ export interface JobFailure {
 /** `enqueueMany` has stopped early. Its `cause` is what the iterable threw, or else the first error. */
 export class EnqueueManyError extends Error {
   override readonly name = "EnqueueManyError";
-  /** How many jobs were taken from the iterable. All of them are stored, except those in `failures`. */
+  /** How many jobs were taken from the iterable. All of them are stored, except those in `failures`. A job in a transaction is stored only if that commits. */
   readonly taken: number;
   /** In the order of the iterable. */
   readonly failures: readonly JobFailure[];
 
   constructor(taken: number, failures: readonly JobFailure[], cause: unknown) {
-    super(`enqueueMany stopped after taking ${taken} jobs, of which ${taken - failures.length} are stored: ${describe(cause)}`, { cause });
+    const fate = failures.some(({ job }) => job?.options?.transaction) ? "are stored only if their transaction commits" : "are stored";
+    super(`enqueueMany stopped after taking ${taken} jobs, of which ${taken - failures.length} ${fate}: ${describe(cause)}`, { cause });
     this.taken = taken;
     this.failures = failures;
   }

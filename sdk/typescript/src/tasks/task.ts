@@ -49,8 +49,8 @@ export type ScheduleOptions = Pick<PutOptions, "cron" | "timeZone" | "everyMs">;
  * A PostgreSQL connection with an open transaction, such as a client of `pg`. The manual has adapters for other libraries.
  * The driver's own errors and timeouts apply to an enqueue in a transaction.
  *
- * An enqueue rejects with a `TypeError` for a pool of `pg`, because a rollback could not undo the job. It does so for a client on which you
- * have not awaited `BEGIN` too, if your version of `pg` has `getTransactionStatus`. It cannot detect either behind an adapter.
+ * An enqueue rejects for a pool or a connection outside a transaction, because a rollback could not undo the job. The error is a `TypeError`
+ * unless the library wraps those of the database. That check takes a second statement, except on an idle client of `pg`.
  */
 export interface Transaction {
   /** Runs one statement. The placeholders are `$1`, `$2` and so on, each once and in order. */

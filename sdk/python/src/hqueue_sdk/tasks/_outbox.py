@@ -65,7 +65,11 @@ async def aput(transaction: Any, rows: Sequence[Row]) -> Receipt:
         _require_transaction(transaction)
         await transaction.execute(statement % tuple(f"${index + 1}" for index in range(len(values))), *values)
     elif _is_async(transaction):
-        _require_transaction(getattr(transaction, "connection", transaction))
+        connection = getattr(transaction, "connection", transaction)
+        if _has_stale_status(connection):
+            async with connection.pipeline():
+                pass
+        _require_transaction(connection)
         await transaction.execute(statement, values)
     else:
         raise TypeError(f"in an async enqueue, transaction must be an async connection, cursor or session, not {type(transaction).__name__}")
@@ -83,6 +87,11 @@ def _is_instance(value: object, module: str, *classes: str) -> bool:
 
 def _is_async(transaction: object) -> bool:
     return hasattr(transaction, "fetchval") or inspect.iscoroutinefunction(getattr(transaction, "execute", None))
+
+
+def _has_stale_status(connection: Any) -> bool:
+    """In pipeline mode, psycopg learns of a transaction only when the pipeline is synchronised, which a nested block does."""
+    return _is_instance(connection, "psycopg", "Connection", "AsyncConnection") and connection.autocommit and bool(connection.info.pipeline_status)
 
 
 def _commits_at_once(connection: Any) -> bool:
@@ -112,6 +121,9 @@ def _check_cursor(cursor: Any, owner: object) -> None:
     if _is_instance(connection, "psycopg2.extensions", "connection") and _commits_at_once(connection):
         # In auto-commit, psycopg2 begins the transaction of a `with` block only at its first statement.
         cursor.execute("SELECT 1")
+    elif _has_stale_status(connection):
+        with connection.pipeline():
+            pass
     _require_transaction(connection)
 
 
