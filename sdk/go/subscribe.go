@@ -24,12 +24,13 @@ type SubscribeOptions struct {
 	// Concurrency is how many messages this worker handles at a time, from 1 to 10,000. The default is the subscription's option
 	// connections if an operator has set one, and otherwise 16.
 	Concurrency int
-	// Start is where a new subscriber starts, as in [ScanOptions]. The default is latest.
+	// Start is where a new subscriber starts, as in [ScanOptions]. By default, a queue's first subscriber starts at earliest unless it
+	// filters by headers, and later ones at latest.
 	Start string
 	// Filter selects the subscriber's messages. All of its workers must name the same one.
 	Filter Filter
-	// Options are those of docs/options.md, such as "ordering": "key". They apply when the subscriber is created. If it exists, they
-	// are validated, and a difference from the stored ones is logged.
+	// Options are those of docs/options.md, such as "ordering": "key". They also apply to an existing subscriber, unless an operator
+	// has set them or they loosen its order.
 	Options map[string]string
 	// DrainTimeout is how long running handlers get once the worker stops. The default is 30 seconds.
 	DrainTimeout time.Duration

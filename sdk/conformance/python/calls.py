@@ -52,7 +52,7 @@ class Application:
         self._subscribers[name] = self._client.queue(queue).subscribe(
             name,
             handle,
-            start=named.get("start", "latest"),
+            start=named.get("start"),
             topics=named.get("topic", ()),
             concurrency=int(named["concurrency"]) if "concurrency" in named else None,
             options={"ordering": named["ordering"]} if "ordering" in named else None,

@@ -7,6 +7,18 @@ from parts import needs
 from support import Broker, Join, frozen, most_at_once, wait
 
 
+def test_the_first_subscriber_starts_at_the_earliest_message(broker: Broker, launch: Launch) -> None:
+    broker.create_queue("q")
+    broker.put("early")
+    first, second = launch(broker.url), launch(broker.url)
+    first.call("subscribe q s")
+    second.call("subscribe q other")
+    broker.put("late")
+    first.wait_for("done", "late")
+    second.wait_for("done", "late")
+    assert (first.values("done"), second.values("done")) == (["early", "late"], ["late"])
+
+
 def test_the_filter_of_the_operator_stays(broker: Broker, launch: Launch) -> None:
     broker.create_queue("q", 2)
     broker.add_subscriber("--topic", "t", "--partition", "1")

@@ -27,7 +27,7 @@ var ErrHung = errors.New("a job was given up and has not returned")
 type RunOptions struct {
 	// Concurrency is how many jobs run at a time, apart from those of tasks with their own slots.
 	Concurrency int
-	// Options are the subscriber's, such as "max-run-time": "4h". They apply only if this worker creates the subscriber.
+	// Options are the subscriber's, such as "max-run-time": "4h".
 	Options map[string]string
 	// DrainTimeout is how long running jobs get once the worker stops. The default is 30 seconds.
 	DrainTimeout time.Duration

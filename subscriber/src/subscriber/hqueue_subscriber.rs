@@ -135,8 +135,7 @@ impl HQueueSubscriber {
         self
     }
 
-    /// Chooses which messages a new subscriber consumes in parallel. It sets the [option](Self::option) `ordering`, so an existing
-    /// subscriber keeps its stored ordering.
+    /// Chooses which messages are consumed in parallel. It sets the [option](Self::option) `ordering`.
     ///
     /// An attached subscriber follows the stored ordering. A listening one also keeps this ordering among the calls that it receives,
     /// and by default never overlaps the calls for one partition. If its code sets the option `concurrency-per-key` or `keyless`, it follows
@@ -149,10 +148,10 @@ impl HQueueSubscriber {
         self.option(DeliveryOrder::OPTION, order.option())
     }
 
-    /// Sets an option of a new subscriber, named as on the command line without the dashes: `.option("max-attempts", "5")`.
+    /// Sets an option of the subscriber, named as on the command line without the dashes: `.option("max-attempts", "5")`.
     ///
-    /// An invalid option fails [`start`](Self::start). An existing subscriber keeps its stored options, and a difference is logged as
-    /// a warning. Change them with [`Admin::change_subscriber`](crate::Admin::change_subscriber).
+    /// An invalid option fails [`start`](Self::start). It also applies to an existing subscriber, unless an operator has set it or it
+    /// loosens the order. That is logged as a warning, and needs [`Admin::change_subscriber`](crate::Admin::change_subscriber).
     #[must_use]
     pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.insert(name.into(), value.into());

@@ -7,7 +7,7 @@ use hqueue_protocol::duration;
 use hqueue_protocol::generated::TRegistration;
 use hqueue_protocol::position::{Position, text_of_id};
 
-/// A subscriber's name, filters and start position. By default it receives every new message.
+/// A subscriber's name, filters and start position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscription {
     /// The subscriber's name. Processes with the same name share the messages and checkpoints.
@@ -16,14 +16,15 @@ pub struct Subscription {
     pub topics: Vec<Bytes>,
     /// Only these partitions, each with an optional start position for a new subscriber. Empty: as for `topics`.
     pub partitions: BTreeMap<i16, Option<Position>>,
-    /// A new subscriber's start position in partitions that have none in `partitions`. Default `latest`.
-    pub start: Position,
+    /// A new subscriber's start position in partitions that have none in `partitions`. With `None`, a queue's first
+    /// subscriber starts at the earliest message unless it filters by headers, and later ones at the latest.
+    pub start: Option<Position>,
 }
 
 impl Subscription {
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), topics: Vec::new(), partitions: BTreeMap::new(), start: Position::Latest }
+        Self { name: name.into(), topics: Vec::new(), partitions: BTreeMap::new(), start: None }
     }
 
     /// Adds a topic to the filter.
@@ -50,7 +51,7 @@ impl Subscription {
     /// Sets the position at which a new subscriber starts.
     #[must_use]
     pub fn from(mut self, start: Position) -> Self {
-        self.start = start;
+        self.start = Some(start);
         self
     }
 
@@ -63,7 +64,7 @@ impl Subscription {
             address: Some(address),
             topics: Some(self.topics.iter().map(|t| t.to_vec()).collect()),
             partitions: Some(self.partitions.keys().copied().collect()),
-            start_position: Some(position_text(self.start)),
+            start_position: self.start.map(position_text),
             partition_start_positions: (!own.is_empty()).then_some(own),
             transport: Some("framed".to_owned()),
             protocol: Some("binary".to_owned()),
@@ -127,7 +128,7 @@ mod tests {
         let sent = wanted.registration("host:1".to_owned());
         assert_eq!(sent.partitions, Some(vec![1, 3]));
         assert_eq!(sent.partition_start_positions, Some(BTreeMap::from([(1, "earliest".to_owned())])));
-        assert_eq!(sent.start_position.as_deref(), Some("latest"));
+        assert_eq!(sent.start_position, None);
         assert_eq!((sent.topics, sent.address), (Some(vec![b"a".to_vec()]), Some("host:1".to_owned())));
     }
 }

@@ -108,7 +108,7 @@ impl Worker {
         Self { concurrency: Some(count), ..self }
     }
 
-    /// Sets an [option](crate::HQueueSubscriber::option) of a new subscriber.
+    /// Sets an [option](crate::HQueueSubscriber::option) of the subscriber.
     #[must_use]
     pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.insert(name.into(), value.into());

@@ -64,7 +64,7 @@ class BasePuller(Reader, _runtime.ForkAware):
         topic_prefixes: Data | Iterable[Data] = (),
         match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] = (),
-        start: Position = "latest",
+        start: Position | None = None,
         idle_timeout: float | None = None,
     ) -> None:
         self.name = name

@@ -37,7 +37,7 @@ def _encode_schedules(tasks: Iterable[str]) -> bytes:
 
 
 class Registration:
-    def __init__(self, queue: str, name: str, wanted: Filter, partitions: Iterable[int], start: Position, options: Options) -> None:
+    def __init__(self, queue: str, name: str, wanted: Filter, partitions: Iterable[int], start: Position | None, options: Options) -> None:
         self.queue = queue
         self.name = name
         self.filter = wanted
@@ -53,7 +53,7 @@ class Registration:
             + _encode.topics(_fields.REGISTRATION_TOPICS, wanted.topics)
             + _encode.partitions(_fields.REGISTRATION_PARTITIONS, partitions)
         )
-        self._start = position_text(start)
+        self._start = None if start is None else position_text(start)
         self._options = {option: option_text(option, value) for option, value in options.items()}
         self._consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.getpid()}-{os.urandom(6).hex()}"
         self._worker_id = os.urandom(16).hex()

@@ -42,7 +42,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         listener: Listener,
         topics: Data | Iterable[Data] = (),
         partitions: Iterable[int] = (),
-        start: Position = "latest",
+        start: Position | None = None,
         concurrency: int | None = None,
         drain_timeout: float = 30.0,
         options: Options | None = None,

@@ -240,15 +240,17 @@ class Queue(BaseQueue):
         topic_prefixes: Data | Iterable[Data] = (),
         match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] = (),
-        start: Position = "latest",
+        start: Position | None = None,
         concurrency: int | None = None,
         drain_timeout: float = 30.0,
         options: Options | None = None,
     ) -> Opening[Subscriber]:
-        """Starts calling `listener` with each message. If the subscriber `name` is new, it is created at `start` with `options`.
+        """Starts calling `listener` with each message. If the subscriber `name` is new, it is created at `start`.
 
-        `options` is a dict such as `{"ordering": "key", "max-attempts": 5}`, whose values are strings, integers or timedeltas. An existing
-        subscriber keeps its options. The broker still validates `options`, and those that differ are logged as a warning.
+        By default, a queue's first subscriber starts at `earliest` unless it has a `match`, and later ones at `latest`.
+
+        `options` is a dict such as `{"ordering": "key", "max-attempts": 5}`, whose values are strings, integers or timedeltas. They also apply to an
+        existing subscriber, unless an operator has set them or they loosen its order, which is logged as a warning.
 
         Returning consumes the message. `Busy` delivers it again without counting an attempt, and `Reject` makes it a dead letter. Any other
         exception retries it after a backoff, until it is out of attempts. Up to `concurrency` calls, at most 10,000, run at a time, for
@@ -274,7 +276,7 @@ class Queue(BaseQueue):
         topic_prefixes: Data | Iterable[Data] = (),
         match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] = (),
-        start: Position = "latest",
+        start: Position | None = None,
         concurrency: int | None = None,
         drain_timeout: float = 30.0,
         options: Options | None = None,
@@ -318,7 +320,7 @@ class Queue(BaseQueue):
         topic_prefixes: Data | Iterable[Data] = (),
         match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] = (),
-        start: Position = "latest",
+        start: Position | None = None,
         idle_timeout: float | None = None,
     ) -> Opening[Puller]:
         """Iterates over the messages after the checkpoints of the subscriber `name`, which is created at `start` if it is new.

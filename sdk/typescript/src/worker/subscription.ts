@@ -13,7 +13,10 @@ import { MAX_CONCURRENCY } from "./lane";
 export interface WorkerOptions {
   /** How many handlers run at a time, 1 to 10,000. By default 16, unless the subscriber has the option `connections`. */
   concurrency?: number | undefined;
-  /** The options of a new subscriber, named as on the command line, such as `{ "max-attempts": 5 }`. An existing one keeps its own. */
+  /**
+   * The subscriber's options, named as on the command line, such as `{ "max-attempts": 5 }`. They also apply to an existing subscriber,
+   * unless an operator has set them or they loosen its order.
+   */
   options?: Readonly<Record<string, string | number | boolean>> | undefined;
   /**
    * How long running handlers get to finish when the worker stops. By default 30 s. If they take longer, `close`, `Worker.closed` and
@@ -36,7 +39,7 @@ export interface WorkerOptions {
 
 /** The options of `Queue.subscribe`. */
 export interface SubscribeOptions extends WorkerOptions, FilterOptions {
-  /** Where a new subscriber starts. By default `latest`. */
+  /** Where a new subscriber starts. By default, a queue's first subscriber starts at `earliest` unless it has a `match`, and later ones at `latest`. */
   start?: Position | undefined;
 }
 
@@ -90,7 +93,7 @@ export function describeSubscription(queue: string, subscriber: string, options:
     .data(F.REGISTRATION_ADDRESS, "")
     .dataList(F.REGISTRATION_TOPICS, filter.topics)
     .i16List(F.REGISTRATION_PARTITIONS, filter.partitions)
-    .data(F.REGISTRATION_START_POSITION, positionText(options.start ?? "latest"))
+    .data(F.REGISTRATION_START_POSITION, options.start === undefined ? undefined : positionText(options.start))
     .dataMap(F.REGISTRATION_OPTIONS, settings)
     .struct(F.REGISTRATION_FILTER, filter.conditions)
     .bool(F.REGISTRATION_RUNS_TASKS, tasks !== undefined);

@@ -59,12 +59,12 @@ async fn prepare_directly(
     let mut start = partitions.first().map_or(wanted.start, |p| start_of(wanted, *p));
     if partitions.iter().any(|p| start_of(wanted, *p) != start) {
         // A broker takes one start position for all partitions, and keeps the checkpoints that exist.
-        start = Position::Latest;
+        start = Some(Position::Latest);
         let explicit: Vec<i16> = partitions.iter().copied().filter(|p| start_of(wanted, *p) != start).collect();
         create_checkpoints(store, queue, wanted, &explicit).await?;
     }
     let (name, topics, named) = (wanted.name.clone(), wanted.topics.clone(), wanted.partitions.keys().copied().collect());
-    let spec = SubscriberSpec { name, topics, partitions: named, start: Some(start), ..SubscriberSpec::default() };
+    let spec = SubscriberSpec { name, topics, partitions: named, start, ..SubscriberSpec::default() };
     match Admin::new(client.clone()).add_own_subscriber(queue, &spec, None).await {
         Err(error) if error.code() == Some(ErrorCode::Exists) => {
             create_checkpoints(store, queue, wanted, &partitions).await?;
@@ -89,8 +89,8 @@ async fn prepare_directly(
     Ok(())
 }
 
-fn start_of(wanted: &Subscription, partition: i16) -> Position {
-    wanted.partitions.get(&partition).copied().flatten().unwrap_or(wanted.start)
+fn start_of(wanted: &Subscription, partition: i16) -> Option<Position> {
+    wanted.partitions.get(&partition).copied().flatten().or(wanted.start)
 }
 
 /// Creates checkpoints in the partitions that are new to the subscription. A checkpoint that is missing elsewhere was lost, and is
@@ -105,8 +105,8 @@ async fn create_checkpoints(store: &MetadataStore, queue: &str, wanted: &Subscri
         partitions.iter().copied().filter(|p| !existing.as_ref().is_some_and(|record| record.reads(*p))).collect();
     let writes = stream::iter(new).map(|partition| async move {
         let payload = match start_of(wanted, partition) {
-            Position::Latest => Vec::new(),
-            start => Checkpoint::at(start.resolve(now, None).predecessor()).to_payload(),
+            None | Some(Position::Latest) => Vec::new(),
+            Some(start) => Checkpoint::at(start.resolve(now, None).predecessor()).to_payload(),
         };
         store.create_node(&paths::checkpoint(queue, partition, &wanted.name), &payload).await.map(drop)
     });

@@ -9,7 +9,7 @@ These are the keys of the backend's `OPTIONS` in the setting `TASKS`. A task is 
 - `queue_prefix`: goes before each `queue_name` to give the name of the queue on the broker. By default, there is none.
 - `partitions`, `ttl`, `retry_for` and `context_per_thread`: as for `hqueue_sdk.tasks.Tasks`.
 - `around` and `set_headers`: the hooks of `hqueue_sdk.tasks.Tasks`, as functions or their module paths.
-- `subscription`: a dict of the subscriber's options, such as `{"max-attempts": 5}`. They apply only when the subscriber is created.
+- `subscription`: a dict of the subscriber's options, such as `{"max-attempts": 5}`.
 - `policies`: a dict from a task to its policy, such as `{"attempts": 3, "timeout": 60}`. `hqueue_sdk.tasks.Tasks.task` describes the keys,
   which include `missed` and `slots`. A task's slots are in addition to `--concurrency`, and serve all queues of a worker process together.
   The worker does not start if a path is not one of its tasks.

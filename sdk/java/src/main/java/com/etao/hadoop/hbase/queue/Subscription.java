@@ -78,16 +78,18 @@ public final class Subscription {
     return this;
   }
 
-  /** Where a new subscriber starts: {@code earliest}, {@code latest} (the default), {@code -10m}, an RFC 3339 time or an id. */
+  /**
+   * Where a new subscriber starts: {@code earliest}, {@code latest}, {@code -10m}, an RFC 3339 time or an id. By default, a queue's first
+   * subscriber starts at {@code earliest} unless it filters by headers, and later ones at {@code latest}.
+   */
   public Subscription setStart(String position) {
     start = position;
     return this;
   }
 
   /**
-   * Sets an option of {@code hqueue add_subscriber} for a new subscriber, such as {@code ordering} to {@code key}. An existing
-   * subscriber keeps its options: change them with {@code hqueue set_subscriber}. The broker validates the option in either case, and a
-   * listener logs a warning if it differs from the stored one.
+   * Sets an option of {@code hqueue add_subscriber}, such as {@code ordering} to {@code key}. It also applies to an existing subscriber,
+   * unless an operator has set it or it loosens the order. The subscriber then logs a warning with the command that applies it.
    */
   public Subscription setOption(String option, String value) {
     options.put(option, value.getBytes(UTF_8));
