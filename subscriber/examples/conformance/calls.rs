@@ -110,8 +110,9 @@ impl Application {
     }
 
     async fn subscribe(&self, queue: &str, name: &str, options: &[&str]) -> Result<(), Error> {
-        let start = option(options, "start").map(str::parse).transpose().map_err(invalid)?;
-        let wanted = option(options, "topic").into_iter().fold(Subscription { start, ..Subscription::new(name) }, Subscription::topic);
+        let start = option(options, "start").map(|start| start.parse()).transpose().map_err(invalid)?;
+        let wanted =
+            option(options, "topic").into_iter().fold(Subscription { start, ..Subscription::new(name) }, Subscription::topic);
         let concurrency: Option<NonZeroU16> = option(options, "concurrency").map(|n| n.parse()).transpose().map_err(invalid)?;
         // `connections` applies to each broker, and the limit to all of them.
         let hqueue = concurrency.filter(|_| !self.is_limited).into_iter().fold(self.hqueue.clone(), HQueue::limit_listeners);

@@ -27,12 +27,7 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(name: String, client: Option<HQueue>) -> Self {
-        let spec = QueueSpec {
-            name,
-            partitions: DEFAULT_PARTITIONS,
-            for_jobs: true,
-            ..QueueSpec::default()
-        };
+        let spec = QueueSpec { name, partitions: DEFAULT_PARTITIONS, for_jobs: true, ..QueueSpec::default() };
         Self {
             spec,
             retry_for: DEFAULT_RETRY,

@@ -93,7 +93,7 @@ def test_tls_and_the_documented_grants(shop, pool, tmp_path):
         with pytest.raises(OperationalError, match="queue 'celery' does not exist.*admin:celery") as missing:
             shop.step.delay("a")
         for command, error in (
-            ("create celery --partitions 4 --ttl 604800", str(missing.value)),
+            ("create celery --partitions 4", str(missing.value)),
             ("create celery.control --partitions 1 --ttl 10800", early.output),
         ):
             assert f"`hqueue {command}`" in error

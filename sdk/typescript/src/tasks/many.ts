@@ -24,7 +24,10 @@ export interface JobFailure {
 /** `enqueueMany` has stopped early. Its `cause` is what the iterable threw, or else the first error. */
 export class EnqueueManyError extends Error {
   override readonly name = "EnqueueManyError";
-  /** How many jobs were taken from the iterable. All of them are stored, except those in `failures`. A job in a transaction is stored only if that commits. */
+  /**
+   * How many jobs were taken from the iterable. All of them are stored, except those in `failures`. A job in a transaction is stored only
+   * if that commits.
+   */
   readonly taken: number;
   /** In the order of the iterable. */
   readonly failures: readonly JobFailure[];

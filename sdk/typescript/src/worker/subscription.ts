@@ -39,7 +39,7 @@ export interface WorkerOptions {
 
 /** The options of `Queue.subscribe`. */
 export interface SubscribeOptions extends WorkerOptions, FilterOptions {
-  /** Where a new subscriber starts. By default, a queue's first subscriber starts at `earliest` unless it has a `match`, and later ones at `latest`. */
+  /** Where a new subscriber starts. By default `earliest` for a queue's first subscriber without a `match`, and otherwise `latest`. */
   start?: Position | undefined;
 }
 

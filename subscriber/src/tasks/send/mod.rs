@@ -75,7 +75,15 @@ impl Feeder {
             }
         };
         let is_declaration_due = connection.spec.has_settings();
-        let mut feeder = Self { connection, backlog, calls: Calls::default(), sender, requests: JoinSet::new(), is_busy: false, is_declaration_due };
+        let mut feeder = Self {
+            connection,
+            backlog,
+            calls: Calls::default(),
+            sender,
+            requests: JoinSet::new(),
+            is_busy: false,
+            is_declaration_due,
+        };
         loop {
             feeder.step().await;
         }

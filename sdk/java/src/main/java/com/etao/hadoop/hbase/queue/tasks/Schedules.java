@@ -135,8 +135,7 @@ final class Schedules {
     } while (page.size() == PAGE && listed < MAX_LISTED && !isStopping.getAsBoolean());
     if (!obsolete.isEmpty()) {
       WorkerLog.warn("queue " + tasks.queue.name + " has schedules that this code does not have, for the tasks " + obsolete
-          + (hasMoreObsolete ? " and more" : "") + ": they keep running until they are cancelled, see hqueue delayed list "
-          + tasks.queue.name + " --schedules");
+          + (hasMoreObsolete ? " and more" : "") + ": see hqueue delayed list " + tasks.queue.name + " --schedules");
     }
   }
 
