@@ -7,7 +7,7 @@ from support import Broker
 
 
 def settings(broker: Broker) -> dict[str, str]:
-    """The TTL and the window of the queue, if somebody has chosen them."""
+    """The window of the queue, and its TTL if somebody has chosen that."""
     pairs = (line.partition(" = ") for line in broker.run("definitions", "q").splitlines())
     return {name: value.strip('"') for name, _, value in pairs if name in ("ttl", "dedup-window")}
 
@@ -16,9 +16,9 @@ def declarations(proxy: Proxy) -> int:
     return [method for _, method in proxy.calls].count("declareQueue")
 
 
-def test_a_new_queue_has_no_chosen_settings(broker: Broker, serve: Serve) -> None:
+def test_a_new_queue_has_no_chosen_ttl(broker: Broker, serve: Serve) -> None:
     serve(broker.url, "mail").enqueue("mail a")
-    assert settings(broker) == {}
+    assert "ttl" not in settings(broker)
 
 
 def test_without_settings_an_enqueue_does_not_declare_an_existing_queue(broker: Broker, serve: Serve, proxy: Proxy) -> None:

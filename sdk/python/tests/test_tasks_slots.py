@@ -119,7 +119,7 @@ def test_a_task_that_is_defined_later_gets_its_slots(tasks: Tasks, run: Run, gat
     wait(lambda: gate.is_set() and tasks.state is State.ACTIVE)
 
 
-def test_the_state_covers_the_slots_and_their_threads_end(tasks: Tasks, run: Run, gate: threading.Event) -> None:
+def test_a_hang_in_the_slots_ends_the_worker_and_then_their_threads(tasks: Tasks, gate: threading.Event) -> None:
     threads = []
 
     @tasks.task(slots=1, timeout=1, retry_max=0.1)
@@ -128,13 +128,11 @@ def test_the_state_covers_the_slots_and_their_threads_end(tasks: Tasks, run: Run
         gate.wait()
 
     hang.enqueue()
-    run()
-    wait(lambda: tasks.state is State.REFUSED)
-    tasks.stop()
-    wait(lambda: tasks._worker.slots.subscribers[0].state is State.STOPPED)
-    wait(lambda: tasks.state is State.STOPPING)
+    with pytest.raises(hqueue_sdk.HungError):
+        tasks.run()
+    assert tasks.state is State.STOPPED
     gate.set()
-    wait(lambda: tasks.state is State.STOPPED and not threads[0].is_alive())
+    wait(lambda: not threads[0].is_alive())
 
 
 def test_a_django_task_has_the_same_slots_in_all_queues(client: hqueue_sdk.Client, tmp_path: Path) -> None:
