@@ -189,6 +189,21 @@ def test_a_replacement_keeps_a_newer_schedule_but_a_new_command_does_not(start, 
     assert stored() == declared
 
 
+def test_a_replacement_keeps_the_options_of_a_newer_deployment(start, said, broker, queue):
+    def deploy(attempts):
+        worker = start("shop:tasks", "--option", f"max-attempts={attempts}")
+        assert worker.stdout.readline().startswith("Running")
+        return worker
+
+    deploy(7)
+    newer = deploy(9)
+    newer.terminate()
+    errors_of(newer, 0)
+    queue.put("crash", "")
+    said("crash", 2)
+    assert "max-attempts = 9" in broker.run("definitions", "q")
+
+
 def test_a_replacement_declares_a_schedule_that_was_edited_in_place(start, broker, queue, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(SHOP + 'tasks.task(name="report", cron=open("cron").read())(lambda: None)')
     (tmp_path / "cron").write_text("0 3 * * *")

@@ -45,6 +45,7 @@ class Registration:
         self.connections_is_default = True
         self.tasks: dict[str, _policy.Policy] | None = None
         """The tasks of a worker. Any thread may add one, and none is changed or removed."""
+        self.is_replacement = False
         self.scheduled_tasks: Collection[str] | None = None
         """The tasks for which the worker's code declares a schedule. Any thread may add one, before it adds the task."""
         # TRegistration and TSubscriberSpec have these fields in common, under the same ids.
@@ -112,6 +113,7 @@ class Registration:
             _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, self.tasks is not None),
             b"" if self.tasks is None else _policy.encode(listed),
             b"" if self.scheduled_tasks is None else _encode_schedules(list(self.scheduled_tasks)),
+            _encode.number(_fields.REGISTRATION_IS_REPLACEMENT, BOOL, self.is_replacement),
             _encode.string(_fields.REGISTRATION_MAIN_WORKER_ID, self._main_worker_id),
             _encode.number(_fields.REGISTRATION_SLOTS, I32, self.connections if self.connections > MAX_CONNECTIONS else None),
         ]

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 VARIABLE = "HQUEUE_WORKER_CHANNEL"
 SPARE_VARIABLE = "HQUEUE_WORKER_SPARE"
 """Unless this is empty, the child waits for `Order.BEGIN` before it attaches."""
+REPLACEMENT_VARIABLE = "HQUEUE_WORKER_REPLACEMENT"
+"""Unless this is empty, an earlier child has attached, so the options of this one are no new deployment."""
 CANNOT_RUN = 78
 """A child's exit status after an error that a restart is unlikely to repair. It is EX_CONFIG of sysexits.h."""
 EXIT_SECONDS = 20
@@ -78,6 +80,7 @@ class Channel:
         self.descriptor = descriptor
         self.is_closed = False
         self.is_spare = False
+        self.is_replacement = False
         self._unfinished = b""
 
     @staticmethod
@@ -89,6 +92,7 @@ class Channel:
         os.set_inheritable(descriptor, False)
         channel = Channel(descriptor)
         channel.is_spare = bool(os.environ.pop(SPARE_VARIABLE, ""))
+        channel.is_replacement = bool(os.environ.pop(REPLACEMENT_VARIABLE, ""))
         return channel
 
     def send(self, word: Word, text: str = "") -> None:

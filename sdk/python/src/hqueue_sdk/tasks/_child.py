@@ -66,7 +66,9 @@ class Child:
                 _runtime.block_on(self._wait_as_spare())
 
         listener = functools.partial(self._run_job, subscription.listener)
-        supervised = dataclasses.replace(subscription, listener=listener, on_attaching=on_attaching, on_hung=self._on_hung)
+        supervised = dataclasses.replace(
+            subscription, listener=listener, on_attaching=on_attaching, on_hung=self._on_hung, is_replacement=self._channel.is_replacement
+        )
         return supervised.announcing(lambda text: _runtime.block_on(self._on_attached(text)))
 
     def _run_job(self, listener: Callable[[Message], None], message: Message) -> None:

@@ -91,7 +91,7 @@ class _HealthFile:
 
 
 class _Process:
-    def __init__(self, child_id: int, plan: Plan, *, is_spare: bool) -> None:
+    def __init__(self, child_id: int, plan: Plan, *, is_spare: bool, is_replacement: bool) -> None:
         self.id = child_id
         self.is_ready = False
         self.handled_signals: set[int] = set()
@@ -103,6 +103,7 @@ class _Process:
         with ours, theirs:
             environment = {**os.environ, _channel.VARIABLE: str(theirs.fileno()), _programs.MARK_VARIABLE: self.mark}
             environment[_channel.SPARE_VARIABLE] = "1" if is_spare else ""
+            environment[_channel.REPLACEMENT_VARIABLE] = "1" if is_replacement else ""
             self.popen = subprocess.Popen(plan.command, env=environment, pass_fds=[theirs.fileno()])
             self.channel = Channel(ours.detach())
 
@@ -120,6 +121,7 @@ class _Supervisor:
         self._children: dict[int, _Process] = {}
         self._printed: set[str] = set()
         self._declared: dict[str, str] = {}
+        self._has_attached = False
         self._selector = selectors.DefaultSelector()
         self._stop_signals = {signal.SIGINT, signal.SIGTERM}
         # Under `nohup`, SIGHUP is ignored.
@@ -157,7 +159,7 @@ class _Supervisor:
 
     def _start(self, child_id: int, *, is_spare: bool) -> None:
         try:
-            child = _Process(child_id, self._plan, is_spare=is_spare)
+            child = _Process(child_id, self._plan, is_spare=is_spare, is_replacement=self._has_attached)
         except OSError as error:
             logger.error("cannot start a worker process: %s", error)
             self._pool.on_exit(child_id, _channel.CANNOT_RUN, time.monotonic())
@@ -188,6 +190,7 @@ class _Supervisor:
         for word, text in child.channel.receive():
             if isinstance(word, Report):
                 child.is_ready |= word is Report.READY
+                self._has_attached |= child.is_ready
                 self._pool.on_report(child.id, word, time.monotonic())
             elif word is Note.HEALTHY:
                 self._health.touch()

@@ -50,6 +50,8 @@ class Subscription:
     concurrency: int | None
     drain_timeout: float
     options: Options | None
+    is_replacement: bool = False
+    """The process replaces another, so its options must not undo a later deployment."""
     scheduler: Scheduler | None = None
     """Replaces the client's, so that subscriptions with different clients can share their slots."""
     main: Subscriber | None = None
@@ -92,6 +94,7 @@ class Subscription:
         )
         subscriber._registration.tasks = self.tasks
         subscriber._registration.scheduled_tasks = self.scheduled_tasks
+        subscriber._registration.is_replacement = self.is_replacement
         subscriber._new_job_context = (lambda: None) if self.context_per_thread else self.new_context
         if self.main is not None:
             [(name, policy)] = self.tasks.items()
