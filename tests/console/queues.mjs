@@ -44,6 +44,14 @@ consoleTest("truncating and dropping need the queue's name", async ({ broker, ui
   await ui.sees("No queues yet");
 });
 
+consoleTest("a queue that is created with the defaults has no chosen TTL", async ({ broker, ui }) => {
+  await ui.open("/");
+  await ui.click("Create queue");
+  await ui.submit("Create", { Name: "q" });
+  assert.equal((await broker.get("/queues/q")).ttl_seconds, 604_800);
+  assert.equal((await broker.get("/queues/q/definition")).settings.ttl, undefined);
+});
+
 consoleTest("durations are read as on the command line, and compression is switched", async ({ broker, ui }) => {
   const settings = async () => {
     const { ttl_seconds, compression = "none" } = await broker.get("/queues/q");

@@ -59,7 +59,11 @@ consoleTest("a seek does what its preview says", async ({ t, broker, ui }) => {
 
   await ui.click("Seek");
   await ui.attempt("Preview", { Position: "earliest" }, "replays 3 messages and skips 0 messages");
-  await ui.attempt("Preview", { Position: ids[4], Partitions: "0", "Earlier unfinished messages": "discard" }, "replays 0 messages and skips 4 messages");
+  await ui.attempt(
+    "Preview",
+    { Position: ids[4], Partitions: "0", "Earlier unfinished messages": "discard" },
+    "replays 0 messages and skips 4 messages",
+  );
   await ui.submit("Seek");
   await ui.seesStat("Lag", "1");
   await ui.click("Unpause");

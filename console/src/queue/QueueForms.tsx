@@ -36,8 +36,9 @@ const SettingsFields = ({ initial, minPartitions }: { initial: QueueSettings; mi
     <Field
       label="TTL"
       name="ttl"
-      initial={formatDuration(initial.ttl_seconds * 1000)}
-      required
+      initial={initial.ttl_seconds ? formatDuration(initial.ttl_seconds * 1000) : undefined}
+      required={initial.ttl_seconds > 0}
+      placeholder="7d, and until consumed"
       hint="How long messages are kept."
     />
     <Field
@@ -88,7 +89,9 @@ function readSettings(values: FormValues): Record<string, unknown> {
 export function CreateQueue() {
   const submit = async (values: FormValues) => {
     const name = values.text("name");
-    const settings = changes({ compression: "none" }, readSettings(values));
+    // A value that is sent counts as an operator's choice.
+    const defaults = { ttl: "", dedup_window: formatDuration(DEFAULT_DEDUP_WINDOW_MS), compression: "none" };
+    const settings = changes(defaults, readSettings(values));
     const { notices } = await send<Notices>("POST", "/queues", { name, ...settings });
     navigate(queuePath(name));
     return [`Created ${name}.`, ...notices].join(" ");
@@ -96,7 +99,7 @@ export function CreateQueue() {
   return (
     <FormDialog title="Create a queue" action="Create" submit={submit}>
       <Field label="Name" name="name" required hint="Letters, digits, underscores, dots and hyphens." />
-      <SettingsFields initial={{ partitions: 4, ttl_seconds: 7 * 86_400 }} minPartitions={1} />
+      <SettingsFields initial={{ partitions: 4, ttl_seconds: 0 }} minPartitions={1} />
     </FormDialog>
   );
 }
