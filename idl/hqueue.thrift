@@ -85,7 +85,7 @@ enum TErrorCode {
    */
   NOT_FOUND = 2,
   /**
-   * The queue or subscriber already exists.
+   * The queue or subscriber already exists, or other work has a job's name.
    * Retry: no. Use it, or delete it first.
    */
   EXISTS = 3,
@@ -310,7 +310,7 @@ struct TDelayedPut {
   /** For a schedule: the job id of its latest occurrence, and when that was released. Absent if it has not run, or that is not known. */
   14: optional string lastJobID,
   15: optional i64 lastRunAtMs,
-  /** For a schedule that the workers' code no longer declares: since when it has not been released. */
+  /** For a schedule that the workers' code no longer declares: since when it has not been released. It keeps its deliverAtMs. */
   16: optional i64 suspendedAtMs
 }
 
@@ -761,6 +761,7 @@ service HQueueService {
   /**
    * Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
    * time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
+   * EXISTS: in a queue of jobs, the name belongs to another task, or a single job has the name of a schedule.
    */
   TPublishResult publishNamed(1: Text queueName, 2: TPublishRequest request, 3: TNaming naming) throws (1: HQueueError error),
   /**
@@ -770,7 +771,10 @@ service HQueueService {
    */
   list<TPublishOutcome> publishNamedMany(1: Text queueName, 2: list<TPublishRequest> requests, 3: list<TNaming> namings)
     throws (1: HQueueError error),
-  /** Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none. */
+  /**
+   * Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none.
+   * INVALID: there is none, and the name is the id of a job.
+   */
   bool cancelNamed(1: Text queueName, 2: string name, 3: Text key) throws (1: HQueueError error),
   /** The pending put or schedule with this name and key, or an empty list. */
   list<TDelayedPut> findNamed(1: Text queueName, 2: string name, 3: Text key, 4: bool withMessage) throws (1: HQueueError error),
@@ -801,7 +805,7 @@ struct TQueueSpec {
   1: Text name,
   /** 1 to 32767. */
   2: i32 partitions,
-  /** Seconds, 1 or more: how long a message is kept. */
+  /** Seconds, 1 or more: how long a message is kept, unless a subscriber holds it. */
   3: i64 ttlSeconds,
   /** Configuration keys of the original HQueue. Keys that begin with hbase. are stored and shown; others are rejected. */
   4: map<string, string> configuration,
@@ -809,7 +813,7 @@ struct TQueueSpec {
   5: optional i64 maxBytes,
   /** The policy at the size limit: reject (puts fail; the default) or drop_oldest. */
   6: optional string whenFull,
-  /** With drop_oldest: keep unconsumed messages until they expire, and reject puts instead. Absent: false. */
+  /** With drop_oldest: keep unconsumed messages, and reject puts instead. Absent: false. */
   7: optional bool keepUnread,
   /** Take over the stored messages of an earlier queue of this name whose metadata was lost. Absent: false. */
   8: optional bool adopt,

@@ -875,7 +875,7 @@ export interface paths {
         /** Count the messages that a seek would replay and skip */
         get: operations["preview_seek"];
         put?: never;
-        /** Move a subscriber to the first message at or after a position */
+        /** Replay the messages from a position on, or skip to it */
         post: operations["seek"];
         delete?: never;
         options?: never;
@@ -1823,7 +1823,7 @@ export interface components {
             ttl?: null | components["schemas"]["OptionValue"];
             /**
              * Format: int64
-             * @description The default is 7 days.
+             * @description By default, a message is kept for 7 days, and until every subscriber has finished it.
              * @example 86400
              */
             ttl_seconds?: number | null;
@@ -1833,7 +1833,10 @@ export interface components {
         NewSubscriber: {
             /** @description `host:port`, `tls://host:port` or webhook URLs. None for a pull consumer, or one that registers. */
             addresses?: string[] | null;
-            /** @description The start position. The default is `latest`. */
+            /**
+             * @description The start position. The default is `earliest` for `tasks`, `celery` and a queue's first subscriber without a `match`, and
+             *     `latest` for any other.
+             */
             from?: string | null;
             /** @description Headers for every webhook request, such as an API key. They are never returned. */
             headers?: {
@@ -2223,8 +2226,11 @@ export interface components {
         Seek: {
             /** @description Skip nothing: a partition with an unfinished message before the position starts again at that message. */
             backward_only?: boolean;
-            /** @description Replay from the position, and leave the messages before it as they are, finished or waiting. */
-            keep_waiting?: boolean;
+            /**
+             * @description Leave the messages before the position as they are, finished or waiting. With false, the unfinished ones are skipped. The
+             *     default is true unless the position is `latest`.
+             */
+            keep_waiting?: boolean | null;
             /** @description The default is all. */
             partitions?: number[] | null;
             /** @example -10m */
@@ -2371,6 +2377,8 @@ export interface components {
             options?: {
                 [key: string]: components["schemas"]["OptionValue"];
             } | null;
+            /** @description Options that the operator no longer chooses. Each gets its value in the consumer's code, or its default. */
+            reset?: string[] | null;
             secrets?: string[];
             /** @description If `topics` is given without this field, the prefixes are removed. */
             topic_prefixes?: string[];
@@ -4070,7 +4078,10 @@ export interface operations {
     };
     delete_subscriber: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Delete `tasks` or `celery` even if the next worker will run finished jobs again. Without it, that fails with 409. */
+                rerun_finished?: boolean;
+            };
             header?: never;
             path: {
                 queue: string;
@@ -4891,7 +4902,7 @@ export interface operations {
                 /** @example -10m */
                 position: string;
                 partition?: number[];
-                /** @description Preview a seek with `keep_waiting`, which skips nothing. */
+                /** @description As in the seek itself. The default is true unless the position is `latest`. */
                 keep_waiting?: boolean;
             };
             header?: never;

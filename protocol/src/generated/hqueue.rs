@@ -36,7 +36,7 @@ impl TErrorCode {
   /// The queue, subscriber, scanner or registration does not exist.
   /// Retry: no. Create it, reopen the scanner or subscribe again.
   pub const NOT_FOUND: TErrorCode = TErrorCode(2);
-  /// The queue or subscriber already exists.
+  /// The queue or subscriber already exists, or other work has a job's name.
   /// Retry: no. Use it, or delete it first.
   pub const EXISTS: TErrorCode = TErrorCode(3);
   /// The request does not fit the current state. For example, the queue is disabled, `drop` needs it disabled, `skip` finds no
@@ -1873,7 +1873,7 @@ pub struct TDelayedPut {
   /// For a schedule: the job id of its latest occurrence, and when that was released. Absent if it has not run, or that is not known.
   pub last_job_i_d: Option<String>,
   pub last_run_at_ms: Option<i64>,
-  /// For a schedule that the workers' code no longer declares: since when it has not been released.
+  /// For a schedule that the workers' code no longer declares: since when it has not been released. It keeps its deliverAtMs.
   pub suspended_at_ms: Option<i64>,
 }
 
@@ -5075,7 +5075,7 @@ pub struct TQueueSpec {
   pub name: Option<Text>,
   /// 1 to 32767.
   pub partitions: Option<i32>,
-  /// Seconds, 1 or more: how long a message is kept.
+  /// Seconds, 1 or more: how long a message is kept, unless a subscriber holds it.
   pub ttl_seconds: Option<i64>,
   /// Configuration keys of the original HQueue. Keys that begin with hbase. are stored and shown; others are rejected.
   pub configuration: Option<BTreeMap<String, String>>,
@@ -5083,7 +5083,7 @@ pub struct TQueueSpec {
   pub max_bytes: Option<i64>,
   /// The policy at the size limit: reject (puts fail; the default) or drop_oldest.
   pub when_full: Option<String>,
-  /// With drop_oldest: keep unconsumed messages until they expire, and reject puts instead. Absent: false.
+  /// With drop_oldest: keep unconsumed messages, and reject puts instead. Absent: false.
   pub keep_unread: Option<bool>,
   /// Take over the stored messages of an earlier queue of this name whose metadata was lost. Absent: false.
   pub adopt: Option<bool>,
@@ -13847,12 +13847,14 @@ pub trait THQueueServiceSyncClient {
   fn open_channels(&mut self) -> thrift::Result<i32>;
   /// Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
   /// time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
+  /// EXISTS: in a queue of jobs, the name belongs to another task, or a single job has the name of a schedule.
   fn publish_named(&mut self, queue_name: Text, request: TPublishRequest, naming: TNaming) -> thrift::Result<TPublishResult>;
   /// publishNamed for many requests, with the limits of publishMany. The lists have the same length, and each request has an outcome.
   /// Requests of one key, or of one name if they have no key, take effect in order: after one has failed, the later ones fail with
   /// EARLIER_FAILED.
   fn publish_named_many(&mut self, queue_name: Text, requests: Vec<TPublishRequest>, namings: Vec<TNaming>) -> thrift::Result<Vec<TPublishOutcome>>;
   /// Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none.
+  /// INVALID: there is none, and the name is the id of a job.
   fn cancel_named(&mut self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool>;
   /// The pending put or schedule with this name and key, or an empty list.
   fn find_named(&mut self, queue_name: Text, name: String, key: Text, with_message: bool) -> thrift::Result<Vec<TDelayedPut>>;
@@ -14972,12 +14974,14 @@ pub trait HQueueServiceSyncHandler {
   fn handle_open_channels(&self) -> thrift::Result<i32>;
   /// Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
   /// time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
+  /// EXISTS: in a queue of jobs, the name belongs to another task, or a single job has the name of a schedule.
   fn handle_publish_named(&self, queue_name: Text, request: TPublishRequest, naming: TNaming) -> thrift::Result<TPublishResult>;
   /// publishNamed for many requests, with the limits of publishMany. The lists have the same length, and each request has an outcome.
   /// Requests of one key, or of one name if they have no key, take effect in order: after one has failed, the later ones fail with
   /// EARLIER_FAILED.
   fn handle_publish_named_many(&self, queue_name: Text, requests: Vec<TPublishRequest>, namings: Vec<TNaming>) -> thrift::Result<Vec<TPublishOutcome>>;
   /// Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none.
+  /// INVALID: there is none, and the name is the id of a job.
   fn handle_cancel_named(&self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool>;
   /// The pending put or schedule with this name and key, or an empty list.
   fn handle_find_named(&self, queue_name: Text, name: String, key: Text, with_message: bool) -> thrift::Result<Vec<TDelayedPut>>;
