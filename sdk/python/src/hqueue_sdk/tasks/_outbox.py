@@ -117,7 +117,7 @@ def _check_cursor(cursor: Any, owner: object) -> None:
     # Outside `atomic`, Django commits every write at once, and a job is no exception.
     if _is_instance(cursor, "django.db.backends.utils", "CursorWrapper"):
         return
-    connection = getattr(cursor, "connection", owner)
+    connection: Any = getattr(cursor, "connection", owner)
     if _is_instance(connection, "psycopg2.extensions", "connection") and _commits_at_once(connection):
         # In auto-commit, psycopg2 begins the transaction of a `with` block only at its first statement.
         cursor.execute("SELECT 1")
