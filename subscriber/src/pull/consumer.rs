@@ -132,27 +132,8 @@ impl PullConsumer {
         let spec =
             SubscriberSpec { name: name.to_owned(), topics: self.topics.clone(), start: Some(from), ..SubscriberSpec::default() };
         match self.hqueue.admin().add_own_subscriber(self.queue.name(), &spec, self.filter.to_wire()).await {
-            Err(error) if error.code() == Some(ErrorCode::Exists) => {
-                self.warn_if_narrower(name).await;
-                Ok(false)
-            }
+            Err(error) if error.code() == Some(ErrorCode::Exists) => Ok(false),
             other => other.map(|()| true),
-        }
-    }
-
-    async fn warn_if_narrower(&self, subscriber: &str) {
-        if self.topics.is_empty() || !self.filter.is_empty() {
-            return;
-        }
-        let queue = self.queue.name();
-        let status = self.hqueue.admin().subscription_status(queue, subscriber).await;
-        let is_wider = |topics: &[Bytes]| topics.is_empty() || topics.iter().any(|topic| !self.topics.contains(topic));
-        if status.is_ok_and(|status| is_wider(&status.topics)) {
-            tracing::warn!(
-                queue,
-                subscriber,
-                "this consumer names fewer topics than its subscriber, so its commits skip the others"
-            );
         }
     }
 

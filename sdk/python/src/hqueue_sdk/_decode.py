@@ -137,7 +137,6 @@ class Identified(Struct):
 
 class Subscription(Struct):
     name = ""
-    topics: Sequence[bytes] = ()
     lag_messages = 0
     lag_exact = False
     lag_partial = False
@@ -145,7 +144,6 @@ class Subscription(Struct):
     options: Mapping[str, str] | None = None
     thrift_spec = _spec(
         name=(_fields.SUBSCRIPTION_STATUS_NAME, TEXT),
-        topics=(_fields.SUBSCRIPTION_STATUS_TOPICS, list_of(BINARY)),
         lag_messages=(_fields.SUBSCRIPTION_STATUS_LAG_MESSAGES, I64),
         lag_exact=(_fields.SUBSCRIPTION_STATUS_LAG_EXACT, BOOL),
         lag_partial=(_fields.SUBSCRIPTION_STATUS_LAG_PARTIAL, BOOL),

@@ -96,12 +96,6 @@ class BasePuller(Reader, _runtime.ForkAware):
     async def _open(self) -> None:
         await self._join_queue()
         self._queue._client._pullers.add(self)
-        if (named := set(self._filter.topics)) and not self._filter.has_conditions:
-            with contextlib.suppress(Error):
-                stored = (await self._brokers.subscription(self._queue.name, self.name)).topics
-                if not stored or not named.issuperset(stored):
-                    text = "the pull names fewer topics than subscriber %r of queue %r has, so its commits skip the other messages"
-                    _runtime.log(logging.WARNING, text, self.name, self._queue.name)
 
     async def _join_queue(self) -> bool:
         """Starts reading the queue that has the name now. Returns False if that is the one that is being read."""

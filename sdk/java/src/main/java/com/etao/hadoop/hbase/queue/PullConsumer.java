@@ -4,7 +4,6 @@ import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.Deque;
 import java.util.List;
 
@@ -52,20 +51,6 @@ public final class PullConsumer implements AutoCloseable {
     name = subscription.name;
     this.subscription = subscription.copy();
     queue.brokers.askAny(connection -> open(connection, this.subscription));
-    if (!subscription.topics.isEmpty() && subscription.filter.isEmpty()) {
-      warnIfNarrower();
-    }
-  }
-
-  private void warnIfNarrower() {
-    try {
-      List<byte[]> all = SubscriberStatus.fetch(queue, name).topics;
-      if (all.isEmpty() || !all.stream().allMatch(topic -> subscription.topics.stream().anyMatch(named -> Arrays.equals(named, topic)))) {
-        LOG.warn("this consumer pulls only some topics of subscriber {} of {}, so its commits skip the messages of the others", name, queue.name);
-      }
-    } catch (HQueueException error) {
-      LOG.debug("cannot read the topics of subscriber {}: {}", name, error.getMessage());
-    }
   }
 
   /** Creates the subscriber if it is missing, and starts at its checkpoints. */

@@ -2,15 +2,12 @@ package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.time.Duration;
-import java.util.Collections;
 import java.util.List;
 import org.apache.thrift.TException;
 
 /** The parts of a TSubscriptionStatus that the SDK uses. */
 final class SubscriberStatus {
   Lag lag;
-  /** Empty if it reads all topics. */
-  List<byte[]> topics = Collections.emptyList();
   private String name;
 
   static SubscriberStatus fetch(HQueue queue, String subscriber) throws HQueueException {
@@ -30,7 +27,6 @@ final class SubscriberStatus {
     while (in.nextField()) {
       switch (in.field()) {
         case FieldIds.SUBSCRIPTION_STATUS_NAME: status.name = in.string(); break;
-        case FieldIds.SUBSCRIPTION_STATUS_TOPICS: status.topics = in.list(Decoder::binary); break;
         case FieldIds.SUBSCRIPTION_STATUS_LAG_MESSAGES: messages = in.i64(); break;
         case FieldIds.SUBSCRIPTION_STATUS_LAG_EXACT: exact = in.bool(); break;
         case FieldIds.SUBSCRIPTION_STATUS_LAG_SECONDS: seconds = in.protocol().readDouble(); break;
