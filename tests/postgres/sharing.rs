@@ -31,7 +31,14 @@ impl Queues {
             ..StoreOptions::default()
         };
         let store = PostgresStore::new(open(url).await.unwrap(), options, Arc::clone(&clock) as _, Arc::new(NoMarks));
-        let spec = |n| QueueSpec { name: format!("q{n}"), uid: Uuid::from_u128(n), partitions: 1, ttl_ms: 60_000, limit: None };
+        let spec = |n| QueueSpec {
+            name: format!("q{n}"),
+            uid: Uuid::from_u128(n),
+            partitions: 1,
+            ttl_ms: 60_000,
+            hold_ms: None,
+            limit: None,
+        };
         let all = join_all((0..count).map(|n| Queue::open(&store, spec(n)))).await.into_iter().map(Result::unwrap).collect();
         Self { store, clock, all }
     }
