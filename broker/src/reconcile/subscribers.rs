@@ -65,6 +65,10 @@ pub(super) struct Subscribers<'a> {
     basis: Option<(i32, Option<i64>)>,
     /// The subscribers that have been looked at since the queue's `unread` was last told.
     untold: BTreeSet<Arc<str>>,
+    /// The subscribers that a pass has left out, because a command was changing them.
+    skipped: BTreeSet<Arc<str>>,
+    /// A pass has gone through all subscribers and served partitions, and none has failed since.
+    is_whole: bool,
 }
 
 impl<'a> Subscribers<'a> {
@@ -81,6 +85,8 @@ impl<'a> Subscribers<'a> {
             postponed: BTreeSet::new(),
             basis: None,
             untold: BTreeSet::new(),
+            skipped: BTreeSet::new(),
+            is_whole: false,
         }
     }
 
@@ -89,6 +95,7 @@ impl<'a> Subscribers<'a> {
         self.listings.retain(|listing, _| listing.is_none_or(|p| partitions.binary_search(&p).is_ok()));
         self.queue.started_partitions.write().retain(|p| partitions.binary_search(p).is_ok());
         self.partitions = partitions;
+        self.is_whole = false;
     }
 
     /// Forgets a subscriber and returns its subscription, which still has to be drained.
@@ -106,6 +113,7 @@ impl<'a> Subscribers<'a> {
     pub(super) async fn reconcile(&mut self, changes: BTreeSet<Change>) -> Result<(), Refusal> {
         let stamp = self.queue.unread.stamp();
         let is_full = changes.contains(&Change::Queue);
+        let was_whole = std::mem::take(&mut self.is_whole);
         let mut changed = BTreeSet::new();
         let mut result = Ok(());
         // Changes are sorted from the widest to the narrowest.
@@ -136,10 +144,12 @@ impl<'a> Subscribers<'a> {
             if is_full && self.interrupted_at.is_none() {
                 self.queue.started_partitions.write().clone_from(&self.partitions);
             }
-            if result.is_ok() && self.interrupted_at.is_none() {
-                let untold = std::mem::take(&mut self.untold);
-                self.queue.unread.seen(stamp, KeepRules::of(&self.queue.record().0), &self.partitions, untold, self);
-            }
+        }
+        // A subscriber that is missing here would lose its hold.
+        self.is_whole = (is_full || was_whole) && result.is_ok() && self.interrupted_at.is_none();
+        if self.is_whole && (is_full || !self.untold.is_empty()) {
+            let untold = std::mem::take(&mut self.untold);
+            self.queue.unread.seen(stamp, KeepRules::of(&self.queue.record().0), &self.partitions, untold, self);
         }
         if result.is_err() {
             self.basis = None;
@@ -157,7 +167,9 @@ impl<'a> Subscribers<'a> {
             if self.interrupted_at.is_some() {
                 break;
             }
-            if !self.queue.inbox.is_suspended(name) && subscriber.follow(&self.partitions, workers) {
+            if self.queue.inbox.is_suspended(name) {
+                self.skipped.insert(Arc::clone(name));
+            } else if subscriber.follow(&self.partitions, workers) {
                 starts.push(subscriber.start_workers());
             }
             if starts.len() >= concurrency {
@@ -204,8 +216,10 @@ impl<'a> Subscribers<'a> {
                 continue;
             }
             if self.queue.inbox.is_suspended(&name) {
+                self.skipped.insert(name);
                 continue;
             }
+            self.skipped.remove(&name);
             let listed = self.listed(&name);
             if listed.has_record || listed.partitions.iter().any(|(_, has_checkpoint)| *has_checkpoint) {
                 let new = || Box::new(Subscriber::new(self.parent, Arc::clone(&self.queue), Arc::clone(&name)));
@@ -310,7 +324,7 @@ impl Subscribed for Subscribers<'_> {
     }
 
     fn is_changing(&self, subscriber: &str) -> bool {
-        self.queue.inbox.is_suspended(subscriber)
+        self.queue.inbox.is_suspended(subscriber) || self.skipped.contains(subscriber)
     }
 }
 
