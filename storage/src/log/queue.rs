@@ -59,7 +59,8 @@ impl QueueLog {
         dirs.claim(&spec.name, spec.uid, expected)?;
         shared.data.journal.redo(spec.uid, &spec.name)?;
         let scan = Scan::read(&*shared.data.disk, &dir, spec.uid, spec.partitions(), ending, expected.unwrap_or_default())?;
-        scan.check_complete(spec.cutoff_ms(&shared.now()))?;
+        // A segment that is past the TTL may have had held messages.
+        scan.check_complete(if spec.snapshot().hold_ms.is_some() { i64::MIN } else { spec.cutoff_ms(&shared.now()) })?;
         let recovered = scan.recover(&spec.snapshot())?;
         shared.data.journal.release(spec.uid);
         // Before the manifest is updated, which removes the evidence.
