@@ -3,11 +3,24 @@
 use hqueue_protocol::generated::TQueueChanges;
 use hqueue_protocol::limits::MAX_PARTITIONS;
 
-use crate::{FormerTtl, FullPolicy, Origin, QueueRecord, Retention, check_dedup_window};
+use crate::{FormerTtl, FullPolicy, Origin, Origins, QueueRecord, Retention, check_dedup_window};
 
 /// Validates the changes and returns the new record. Applying them a second time changes nothing.
 pub fn alter_queue(old: &QueueRecord, changes: &TQueueChanges, now_ms: i64) -> Result<QueueRecord, String> {
-    let mut new = QueueRecord { retention: alter_retention(&old.retention, changes)?, ..old.clone() };
+    let origins = Origins {
+        ttl: changes.ttl_seconds.map(|_| Origin::Operator).or(old.origins.ttl),
+        dedup_window: changes.dedup_window_ms.map(|_| Origin::Operator).or(old.origins.dedup_window),
+    };
+    alter_with_origins(old, changes, origins, now_ms)
+}
+
+pub(crate) fn alter_with_origins(
+    old: &QueueRecord,
+    changes: &TQueueChanges,
+    origins: Origins,
+    now_ms: i64,
+) -> Result<QueueRecord, String> {
+    let mut new = QueueRecord { retention: alter_retention(&old.retention, changes)?, origins, ..old.clone() };
     new.change_compression(changes.compression.as_deref())?;
     if let Some(count) = changes.partitions {
         let count = i16::try_from(count).ok().filter(|count| *count >= old.partitions).ok_or_else(|| {
@@ -27,10 +40,10 @@ pub fn alter_queue(old: &QueueRecord, changes: &TQueueChanges, now_ms: i64) -> R
     if new.ttl_seconds < 1 {
         return Err(format!("a TTL of {} seconds: it must be 1 or more", new.ttl_seconds));
     }
-    new.origins.ttl = changes.ttl_seconds.map(|_| Origin::Operator).or(old.origins.ttl);
-    new.origins.dedup_window = changes.dedup_window_ms.map(|_| Origin::Operator).or(old.origins.dedup_window);
-    // If the subscribers stop holding, their messages get the new TTL, and must not expire under the former one.
-    if new.ttl_seconds > old.ttl_seconds && !old.is_held_by_everybody() {
+    if old.is_held_by_everybody() && !new.is_held_by_everybody() {
+        // The messages that were held get the new TTL, and must not expire under a former one.
+        new.former_ttl = None;
+    } else if new.ttl_seconds > old.ttl_seconds {
         let replaced = FormerTtl { seconds: old.ttl_seconds, until: now_ms };
         new.former_ttl = old.former_ttl.into_iter().chain([replaced]).max_by_key(FormerTtl::cutoff);
     }

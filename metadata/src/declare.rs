@@ -8,7 +8,8 @@ use hqueue_protocol::duration;
 use hqueue_protocol::generated::{TQueueChanges, TQueueSpec};
 use hqueue_protocol::limits::DEFAULT_TTL_SECONDS;
 
-use crate::{Origin, QueueRecord, alter_queue, check_dedup_window};
+use crate::alter::alter_with_origins;
+use crate::{Origin, Origins, QueueRecord, check_dedup_window};
 
 /// Returns the changes that the code's values make to an existing queue, and a warning for each value that does not apply.
 pub fn declared_changes(name: &str, record: &QueueRecord, spec: &TQueueSpec) -> Result<(TQueueChanges, Vec<String>), String> {
@@ -35,19 +36,15 @@ pub fn declared_changes(name: &str, record: &QueueRecord, spec: &TQueueSpec) -> 
     Ok((changes, unapplied.into_iter().filter_map(warning).collect()))
 }
 
-/// Like [`alter_queue`], for the changes of [`declared_changes`]. Those that the record no longer allows are left out.
+/// Like [`alter_queue`](crate::alter_queue), for the changes of [`declared_changes`]. Those that the record no longer allows are left out.
 pub fn alter_queue_for_code(old: &QueueRecord, changes: &TQueueChanges, now_ms: i64) -> Result<QueueRecord, String> {
     let changes = allowed(old, changes.ttl_seconds, changes.dedup_window_ms);
-    let mut new = alter_queue(old, &changes, now_ms)?;
-    new.origins = old.origins;
-    // A deployment must not delete the messages that the subscribers hold.
-    if changes.ttl_seconds.is_some() && !old.is_held_by_everybody() {
-        new.origins.ttl = Some(Origin::Code);
-    }
-    if changes.dedup_window_ms.is_some() {
-        new.origins.dedup_window = Some(Origin::Code);
-    }
-    Ok(new)
+    let origins = Origins {
+        // A default that code lengthens stays a default. Otherwise a deployment would end the holds that come with it.
+        ttl: old.origins.ttl.or(changes.ttl_seconds.map(|_| Origin::Code)),
+        dedup_window: changes.dedup_window_ms.map(|_| Origin::Code).or(old.origins.dedup_window),
+    };
+    alter_with_origins(old, &changes, origins, now_ms)
 }
 
 fn allowed(record: &QueueRecord, ttl: Option<i64>, window: Option<i64>) -> TQueueChanges {
@@ -63,7 +60,7 @@ fn allowed(record: &QueueRecord, ttl: Option<i64>, window: Option<i64>) -> TQueu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Origins;
+    use crate::alter_queue;
 
     const DAY: i64 = 86_400;
 
@@ -130,6 +127,10 @@ mod tests {
     #[test]
     fn a_longer_ttl_in_the_code_ends_no_hold() {
         let plain = QueueRecord::from_spec(&TQueueSpec { purpose: None, ..spec(None, None) }, 0).unwrap().1;
-        assert!(declare(&plain, Some(30 * DAY), None).0.is_held_by_everybody());
+        let longer = declare(&plain, Some(30 * DAY), None).0;
+        assert!(longer.is_held_by_everybody() && longer.former_ttl.is_some());
+        let chosen = alter_queue(&longer, &TQueueChanges::new(None, 60 * DAY, None, None, None, None, None), 0).unwrap();
+        assert_eq!(chosen.former_ttl, None);
+        assert_eq!(declare(&created(), Some(14 * DAY), None).0.storage_ttl_seconds(), 180 * DAY);
     }
 }

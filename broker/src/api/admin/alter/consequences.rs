@@ -20,7 +20,7 @@ pub(super) fn of_settings(old: &QueueRecord, new: &QueueRecord, is_cluster: bool
     let ttl = duration::format(Duration::from_secs(new.ttl_seconds.unsigned_abs()));
     if may_expire_more(old, new) {
         sentences.push(format!(
-            "Messages and dead letters older than {ttl} expire, whether or not they were consumed. Unfinished jobs are kept."
+            "Messages and dead letters older than {ttl} expire, whether or not they were consumed. Unfinished jobs are kept, except in HBase."
         ));
     } else if new.letter_ttl_seconds() < old.letter_ttl_seconds() {
         sentences.push(format!("Dead letters older than {ttl} expire."));

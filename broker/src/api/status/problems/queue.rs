@@ -9,6 +9,7 @@ use hqueue_protocol::text::escaped;
 use super::{full_queue, nearly_full, no_subscriber, past_ttl};
 use crate::api::context::Context;
 use crate::api::status::summary::letter_summaries;
+use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{Queue, Unavailable};
 use crate::placement::Placement;
 use crate::problem::{Kind, Severity, rules};
@@ -69,6 +70,7 @@ pub async fn read(context: &Context, queue: &Queue) -> Vec<TProblem> {
 /// Only the owner of the dead-letter queue finds any.
 pub fn of_letters(context: &Context, queue: &Queue, subscriber: Option<&str>) -> Vec<TProblem> {
     let mut all = Vec::new();
+    let Some(letter_queue) = context.registry.get(dead_letter_queue(queue.name.as_str()).as_bytes()) else { return all };
     for letters in letter_summaries(&context.registry, &queue.wire_name()) {
         if subscriber.is_some_and(|name| name != letters.subscriber) {
             continue;
@@ -77,7 +79,7 @@ pub fn of_letters(context: &Context, queue: &Queue, subscriber: Option<&str>) ->
         let needs_action = queue.subscription(&letters.subscriber).is_ok_and(|found| !found.reporter().is_customer());
         let mut details = String::new();
         if let Some(oldest) = letters.oldest {
-            let expiry = oldest.timestamp.saturating_add(queue.record().0.letter_ttl_seconds().saturating_mul(1000));
+            let expiry = oldest.timestamp.saturating_add(letter_queue.record().0.ttl_seconds.saturating_mul(1000));
             details += &format!("; the oldest since {} (expires {})", rfc3339(oldest.timestamp), rfc3339(expiry));
             if needs_action && expiry.saturating_sub(Moment::now().0) < LETTER_EXPIRY_NOTICE_MS {
                 let problem =
