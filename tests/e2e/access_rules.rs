@@ -23,6 +23,8 @@ const PRINCIPALS: &[(&str, &str)] = &[
 const RULES: &[(&str, &str)] = &[
     ("monitor operator consumer mailer billing owner root", "getDefinition getBriefDefinition"),
     ("owner root", "applyDefinition"),
+    // The queue is missing, so this would create it.
+    ("owner root", "declareQueue"),
     ("producer owner root", "publishNamed publishNamedMany cancelNamed cancelDelayedJobs"),
     ("consumer mailer billing owner root", "findNamed"),
     ("producer consumer mailer billing owner root", "compareSchedule"),
@@ -34,7 +36,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     (
         "monitor operator producer consumer mailer billing owner root",
-        "identify declareQueue describeQueue getQueueLocations getDataLocations listDelayed listSchedules getJobStatus selectDelayed",
+        "identify describeQueue getQueueLocations getDataLocations listDelayed listSchedules getJobStatus selectDelayed",
     ),
     (
         "monitor operator consumer mailer billing owner root",

@@ -158,7 +158,7 @@ fn a_bad_file_changes_nothing_and_names_the_line() {
 #[test]
 fn losing_messages_needs_confirmation_and_what_is_left_out_stays() {
     let broker = Broker::start();
-    apply(&broker, "[queues.other]\n[queues.q.subscribers.s]\non-poison = 'block'", &[]).text();
+    apply(&broker, "[queues.other]\n[queues.q]\nttl = '7d'\n[queues.q.subscribers.s]\non-poison = 'block'", &[]).text();
     broker.put("q", 0, &["waits"]);
     let exported = definitions(&broker);
     broker.run(&["pause", "q", "s"]).text();

@@ -31,7 +31,7 @@ use crate::partition::TopicFilter;
 /// A command writes a subscriber's record right after its checkpoints, which takes milliseconds.
 const RECORD_DELAY: Duration = Duration::from_secs(3);
 /// The subscriber that the task workers of every SDK and release use.
-pub const TASK_SUBSCRIBER: &str = "tasks";
+pub const TASK_SUBSCRIBER: &str = Reporter::TASK_SUBSCRIBER;
 
 /// Whether task or Celery workers use this subscriber. They would create it at the earliest message.
 #[must_use]

@@ -64,7 +64,7 @@ pub(crate) struct SetSubscriber {
     ///
     /// It gets its value in the code of the consumer that started last, or its default, and follows later deployments. Until then,
     /// a value from this command or from add_subscriber outranks the code's. Can be repeated or comma-separated.
-    #[arg(long, value_name = "OPTION", value_delimiter = ',', value_parser = option_name)]
+    #[arg(long, value_name = "OPTION", value_delimiter = ',', value_parser = option_name, hide_short_help = true)]
     reset: Vec<String>,
     /// Print how many unfinished messages would be skipped, and change nothing.
     #[arg(long)]

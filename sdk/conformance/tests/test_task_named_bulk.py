@@ -1,7 +1,7 @@
 """Named jobs, and delayed jobs of one key, share their calls."""
 
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from proxy import Proxy
@@ -70,7 +70,7 @@ def test_the_jobs_of_a_name_take_effect_in_order(broker: Broker, serve: Serve, p
     web = serve(proxy.url, "mail", "report")
     assert web.many(reminders() + later) == ["return", str(COUNT + 4)]
     assert web.together(f"mail d name=n{n} delay={day}" for n in range(2, 10)) == []
-    midway = (datetime.now(timezone.utc) + timedelta(hours=12)).isoformat()
+    midway = (datetime.now(UTC) + timedelta(hours=12)).isoformat()
     moved = {name for name, row in pending(broker).items() if row["deliver_at"] > midway}
     assert moved == {"n0", "s", *(f"n{n}" for n in range(2, 10))}
     assert (count_delayed(broker), scripts(broker)) == (COUNT + 1, ["plain"])

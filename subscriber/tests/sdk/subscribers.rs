@@ -41,7 +41,7 @@ async fn it_gets_only_the_topics_and_partitions_it_wants() {
         }
     }
     let seen = Seen::default();
-    let wanted = Subscription::new("s").topic("b").partition_from(1, Position::Earliest).partition(2);
+    let wanted = Subscription::new("s").topic("b").from(Position::Latest).partition_from(1, Position::Earliest).partition(2);
     let mut subscriber = queue.create_subscriber(wanted, Listeners::one(seen.listener()));
     subscriber.start().await.unwrap();
     seen.wait_for(&["1b"]).await;

@@ -15,7 +15,6 @@ use hqueue_storage::holds::Holds;
 use hqueue_storage::store::QueueStore;
 use parking_lot::Mutex;
 
-use crate::subscription::TASK_SUBSCRIBER;
 use crate::subscription::report::Reporter;
 
 #[cfg(test)]
@@ -24,7 +23,7 @@ thread_local! {
     pub static RELEASES_UNKNOWN_PARTITIONS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
-pub const WORKER_SUBSCRIBERS: [&str; 2] = [TASK_SUBSCRIBER, Reporter::CELERY_SUBSCRIBER];
+pub const WORKER_SUBSCRIBERS: [&str; 2] = [Reporter::TASK_SUBSCRIBER, Reporter::CELERY_SUBSCRIBER];
 
 /// Whether a subscriber holds its unfinished messages whatever the queue's TTL.
 pub fn always_holds(subscriber: &str, options: &SubscriptionConfig) -> bool {

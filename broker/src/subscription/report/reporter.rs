@@ -67,6 +67,7 @@ pub struct Reporter {
 }
 
 impl Reporter {
+    pub const TASK_SUBSCRIBER: &str = "tasks";
     pub const CELERY_SUBSCRIBER: &str = "celery";
 
     pub fn new(queue: String, name: String, calls: Calls) -> Self {

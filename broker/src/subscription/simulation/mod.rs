@@ -142,7 +142,9 @@ impl Simulation {
         let waiters = CommitWaiters::new(self.partitions, scope.clone());
         let uid = uuid::Uuid::from_u128(7);
         let ttl_ms = self.world.ttl_ms.load(Ordering::Relaxed);
-        let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: self.partitions, ttl_ms, hold_ms: None, limit: None };
+        let holds = self.give_up_after != "never";
+        let hold_ms = holds.then_some(i64::MAX);
+        let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: self.partitions, ttl_ms, hold_ms, limit: None };
         let store = self.store.open_queue(spec, Arc::clone(&waiters) as Arc<_>).await.unwrap();
         let ownership = Arc::new(Ownership::new(Lease::new(&incarnation), self.partitions));
         for partition in 0..self.partitions {
@@ -150,8 +152,8 @@ impl Simulation {
         }
         let unread = Arc::new(Unread::new(Arc::clone(&store), false));
         let ours: Vec<i16> = (0..self.partitions).collect();
-        let checkpoints = OneSubscriber(ours.iter().map(|partition| self.node(*partition).id).collect());
-        unread.seen(unread.stamp(), KeepRules::default(), &ours, [].into(), &checkpoints);
+        let subscriber = OneSubscriber { checkpoints: ours.iter().map(|partition| self.node(*partition).id).collect(), holds };
+        unread.seen(unread.stamp(), KeepRules::default(), &ours, [].into(), &subscriber);
         let parts = BrokerParts {
             hold_delivery: false,
             footprint: crate::memory::Footprint::new(hqueue_budget::Budget::new(usize::MAX, crate::memory::Share::All)),
@@ -483,8 +485,11 @@ fn on_own_clock<T>(what: impl Future<Output = T>) -> T {
     runtime.block_on(what)
 }
 
-/// The checkpoint in each partition, of a subscriber that holds nothing.
-struct OneSubscriber(Vec<MessageId>);
+struct OneSubscriber {
+    /// By partition.
+    checkpoints: Vec<MessageId>,
+    holds: bool,
+}
 
 impl Subscribed for OneSubscriber {
     fn names(&self) -> impl Iterator<Item = &str> {
@@ -492,11 +497,11 @@ impl Subscribed for OneSubscriber {
     }
 
     fn always_holds(&self, _: &str) -> Option<bool> {
-        Some(false)
+        Some(self.holds)
     }
 
     fn first_unread(&self, _: &str, partition: i16) -> Option<MessageId> {
-        self.0.get(usize::from(partition.unsigned_abs())).map(|id| id.successor())
+        self.checkpoints.get(usize::from(partition.unsigned_abs())).map(|id| id.successor())
     }
 
     fn is_changing(&self, _: &str) -> bool {

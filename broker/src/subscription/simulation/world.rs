@@ -315,8 +315,8 @@ impl Retention for Incarnation {
         true
     }
 
-    fn is_held_by(&self, _: &str, _: &hqueue_metadata::SubscriptionConfig) -> bool {
-        false
+    fn is_held_by(&self, subscriber: &str, options: &hqueue_metadata::SubscriptionConfig) -> bool {
+        crate::subscription::always_holds(subscriber, options)
     }
 
     fn ttl_ms(&self) -> i64 {

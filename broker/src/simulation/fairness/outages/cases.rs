@@ -256,7 +256,7 @@ fn spared_jobs_become_dead_letters_before_they_expire() {
     simulate(seeds(1), async || {
         let cluster = Cluster::default();
         let _broker = Broker::start_alone(&cluster).await;
-        let shop = open(&cluster, 1, 40, &QUICK_RETRIES).await;
+        let shop = open(&cluster, 1, 40, &[&QUICK_RETRIES[..], &[("give-up-after", "ttl")]].concat()).await;
         shop.put(&jobs(BROKEN, 0..60)).await;
         keep_working(&shop, 10).await;
         sleep(20 * SECOND).await;
