@@ -83,7 +83,11 @@ impl SubscriberRecord {
         };
         if !try_apply(&wanted) {
             // One option can depend on another, as `retry-min` does on `retry-max`, so this repeats until no more of them apply.
-            while wanted.extract_if(.., |name, value| try_apply(&[(name.clone(), value.clone())].into())).count() > 0 {}
+            let mut before = usize::MAX;
+            while wanted.len() < before {
+                before = wanted.len();
+                wanted.retain(|name, value| !try_apply(&[(name.clone(), value.clone())].into()));
+            }
         }
         if is_first || self.options != former || self.consumer_options != *in_code {
             self.consumer_options.clone_from(in_code);

@@ -102,8 +102,9 @@ fn assert_one_job_runs(opened: &Opened<'_>, task: &str, attempt: i32) {
 }
 
 fn assert_old_messages_are_given_up(opened: &Opened<'_>) {
-    // A broker that has just started gives up only messages in the last tenth of their TTL. These are 72 hours old.
-    opened.admin(&["alter", "aging", "--ttl=76h", "--yes"]);
+    // A broker gives nothing up until it has run for that age, or for ten minutes.
+    wait_for_lag(opened, "aging", 2);
+    opened.admin(&["set_subscriber", "aging", "hook", "--give-up-after=1s"]);
     wait_for_lag(opened, "aging", 0);
     assert_eq!(values(&opened.admin(&["dlq", "list", "aging", "hook"])), ["old 0", "old 1"]);
 }

@@ -24,7 +24,7 @@ const TTL_SECONDS: i64 = 4;
 const TROUBLED_TIME: Duration = Duration::from_secs(30);
 const RECOVERY_TIME: Duration = Duration::from_secs(15);
 /// A step of the clock is doubted for ten minutes, and nothing expires early meanwhile.
-const FREEING_TIME: Duration = Duration::from_mins(12);
+const FREEING_TIME: Duration = Duration::from_secs(720);
 
 #[test]
 fn no_held_message_expires_and_finished_ones_do() {
@@ -119,7 +119,7 @@ async fn step_clock() {
     sleep(millis(0..25_000)).await;
     if fastrand::u8(..4) == 0 {
         tracing::info!("the clock steps");
-        Moment::step_clock(Duration::from_hours(48));
+        Moment::step_clock(Duration::from_secs(2 * 86_400));
     }
 }
 
@@ -130,7 +130,7 @@ async fn stop_all(cluster: &Cluster, brokers: Vec<Broker>) -> Vec<Broker> {
     let pass_days = async {
         sleep(downtime / 2).await;
         if fastrand::bool() {
-            Moment::step_clock(Duration::from_hours(9 * 24));
+            Moment::step_clock(Duration::from_secs(9 * 86_400));
         }
     };
     tokio::join!(restarts, pass_days).0

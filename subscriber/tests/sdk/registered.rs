@@ -56,8 +56,11 @@ async fn each_partition_begins_where_it_is_told() {
         }
     }
     let seen = Seen::default();
-    let wanted =
-        Subscription::new("s").partition_from(0, Position::Earliest).partition_from(1, Position::Id(ids[4])).partition(2);
+    let wanted = Subscription::new("s")
+        .from(Position::Latest)
+        .partition_from(0, Position::Earliest)
+        .partition_from(1, Position::Id(ids[4]))
+        .partition(2);
     let mut subscriber = queue.create_subscriber(wanted, Listeners::one(seen.listener()));
     subscriber.start().await.unwrap();
     for p in 0..3 {
