@@ -35,6 +35,10 @@ pub fn list_and_repair_through_any_broker(brokers: &mut [Broker]) {
 
     brokers[1].stop();
     brokers[1].restart();
+    wait("the broker has its partition again", PATIENCE, || {
+        let partitions = brokers[1].status("q").partitions.unwrap_or_default();
+        partitions[0].owner != partitions[1].owner && partitions.iter().all(|each| each.state.as_deref() == Some("online"))
+    });
     wait("the failures of both brokers are listed", PATIENCE, || attempts(&brokers[0], &["--outcome", "rejected"]) == rejected);
     let topic = text(&rejected[0]["topic"]);
     let successes = attempts(&brokers[0], &["--outcome", "delivered"]);
