@@ -81,7 +81,7 @@ impl Rates {
             if wait.is_zero() {
                 return self.take_available(wanted);
             }
-            if self.stock.lock().to_borrow(Instant::now()).is_none() {
+            if self.stock.lock().wanted_loan(Instant::now()).is_none() {
                 let _ = timeout(wait, refunded).await;
             }
         }
@@ -89,7 +89,7 @@ impl Rates {
 
     /// A loan that arrives after this is cancelled is lost, which only lowers the rate.
     async fn borrow_if_empty(&self) {
-        let missing = self.stock.lock().to_borrow(Instant::now());
+        let missing = self.stock.lock().wanted_loan(Instant::now());
         let Some((lender, missing)) = self.lender.as_ref().zip(missing) else { return };
         let loan = match lender.request(missing).await {
             Supply::Lent(loan) => loan,
@@ -150,7 +150,7 @@ impl Stock {
     }
 
     /// What a wallet lacks for a batch, unless it is waiting for a loan already.
-    fn to_borrow(&mut self, now: Instant) -> Option<Amounts> {
+    fn wanted_loan(&mut self, now: Instant) -> Option<Amounts> {
         let next_loan = self.wallet.as_mut()?.advance(now);
         self.missing().filter(|_| next_loan.is_none())
     }
