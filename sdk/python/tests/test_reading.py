@@ -122,7 +122,7 @@ def test_a_pull_can_add_topics_to_those_of_its_subscriber_but_not_leave_any_out(
     for topic in "ab":
         queue.put(topic, topic)
     for topics, expected in [(["a"], ["a"]), (["a", "b"], ["a", "b"]), ((), ["a"])]:
-        assert values(queue.pull("s", topics=topics, start="earliest", idle_timeout=0)) == expected
+        assert sorted(values(queue.pull("s", topics=topics, start="earliest", idle_timeout=0))) == expected
     with pytest.raises(hqueue_sdk.BrokerError, match="set_subscriber") as raised:
         values(queue.pull("s", topics=["b"], idle_timeout=0))
     assert raised.value.code is ErrorCode.WRONG_STATE

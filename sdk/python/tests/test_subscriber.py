@@ -17,7 +17,7 @@ from hqueue_sdk.testing import Broker
 def test_topics_partitions_and_start(queue):
     queue.put("a", "too early", partition=1)
     seen = []
-    with queue.subscribe("s", seen.append, topics="a", partitions=[1]):
+    with queue.subscribe("s", seen.append, topics="a", partitions=[1], start="latest"):
         for topic, value, partition in [("a", "other partition", 0), ("b", "other topic", 1), ("a", "wanted", 1)]:
             queue.put(topic, value, partition=partition)
         wait(lambda: seen)

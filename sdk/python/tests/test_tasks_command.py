@@ -189,9 +189,13 @@ def test_a_replacement_keeps_a_newer_schedule_but_a_new_command_does_not(start, 
     assert stored() == declared
 
 
-def test_a_replacement_keeps_the_options_of_a_newer_deployment(start, said, broker, queue):
+def test_a_replacement_keeps_the_options_of_a_newer_deployment(start, said, broker, queue, tmp_path):
+    # Django's worker command has options in its settings, and shares the supervisor.
+    with_options = 'plain = tasks._subscription\ntasks._subscription = lambda *given, **_: plain(*given[:3], {"max-attempts": os.environ["ATTEMPTS"]})'
+    (tmp_path / "shop.py").write_text(SHOP + with_options)
+
     def deploy(attempts):
-        worker = start("shop:tasks", "--option", f"max-attempts={attempts}")
+        worker = start("shop:tasks", through=("env", f"ATTEMPTS={attempts}"))
         assert worker.stdout.readline().startswith("Running")
         return worker
 
