@@ -45,14 +45,23 @@ def test_the_filter_of_an_earlier_process_is_replaced(broker: Broker, launch: La
     later.wait_for("done", "wanted")
 
 
-@pytest.mark.parametrize("call", ["subscribe", pytest.param("pull", marks=needs("pulling"))])
-def test_a_filter_that_skips_waiting_messages_is_logged(broker: Broker, launch: Launch, call: str) -> None:
+def test_a_filter_that_skips_waiting_messages_is_logged(broker: Broker, launch: Launch) -> None:
     broker.create_queue("q")
     broker.add_subscriber("--topic", "t")
     broker.put("waiting")
     app = launch(broker.url)
-    app.call(f"{call} q s topic=other")
+    app.call("subscribe q s topic=other")
     wait("a warning in the log", lambda: app.logged("skip"))
+
+
+@needs("pulling")
+def test_a_pull_that_would_skip_waiting_messages_is_refused(broker: Broker, launch: Launch) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--topic", "t")
+    broker.put("waiting")
+    app = launch(broker.url)
+    app.call("pull q s topic=other")
+    assert app.attempt("next") == ["raise", "WRONG_STATE"]
 
 
 def test_the_default_concurrency_follows_the_operator(broker: Broker, launch: Launch) -> None:
