@@ -71,6 +71,7 @@ func TestAFilterSelectsMessagesAndDifferentOptionsAreLoggedOnce(t *testing.T) {
 	if err := first.Wait(); err != nil {
 		t.Fatal(err)
 	}
+	broker.Run("set_subscriber", "q", "s", "--max-attempts", "5")
 	var log testbed.Output
 	q := broker.Client(hqueue.Config{Logger: log.Logger()}).Queue("q")
 	topics := make(chan string, 10)

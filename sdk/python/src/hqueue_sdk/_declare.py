@@ -45,7 +45,10 @@ def specify(name: str, partitions: int, ttl: float | timedelta | None, *, for_jo
         _encode.number(_fields.QUEUE_SPEC_DEDUP_WINDOW_MS, I64, dedup_ms),
         _encode.string(_fields.QUEUE_SPEC_PURPOSE, "jobs" if for_jobs else None),
     )
-    return Spec(name, argument, ttl is not None or dedup_ms is not None, f"hqueue create {name} --partitions {partitions}")
+    command = f"hqueue create {name} --partitions {partitions}"
+    if ttl is not None:
+        command += f" --ttl {round(seconds)}"
+    return Spec(name, argument, ttl is not None or dedup_ms is not None, command)
 
 
 class Declaration:

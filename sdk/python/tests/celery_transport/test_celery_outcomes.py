@@ -70,7 +70,7 @@ def test_a_failure_in_a_shared_push_is_blamed_on_its_own_job(shop):
     shop.broker.create_queue("celery")
     with hqueue_sdk.connect(shop.broker.url) as client:
         sent = fill(client.queue("celery"), 500)
-        with client.queue("celery").subscribe("celery", listen, start="earliest"):
+        with client.queue("celery").subscribe("celery", listen, options={"ordering": "partition"}):
             assert states(shop) == [("dead", "no_letter", each) if each.endswith("50") else ACKNOWLEDGED for each in sent]
     assert ran == sent
 

@@ -90,7 +90,7 @@ def test_tls_and_the_documented_grants(shop, pool, tmp_path):
         early = shop.celery("worker", "--pool", pool, "-c", "1")
         assert early.process.wait(TIMEOUT) == 1
         log_in("web")
-        with pytest.raises(OperationalError, match="queue 'celery' does not exist.*admin:celery") as missing:
+        with pytest.raises(OperationalError, match="cannot declare queue 'celery'.*admin:celery") as missing:
             shop.step.delay("a")
         for command, error in (
             ("create celery --partitions 4", str(missing.value)),
