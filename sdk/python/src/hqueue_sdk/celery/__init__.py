@@ -21,8 +21,8 @@ so `a:b` becomes `a_3ab`. Commands, replies and events use the queue `celery.con
 A task stays on disk until the TTL has passed. Allow about 1.3 KB for each, plus 4/3 of its arguments and up to 2 KB for Celery's preview
 of them. Arguments are stored as Base64 in a message of at most 4 MiB, which is why they can take about 3.1 MB.
 
-Once a worker has created the subscriber, a task that is unfinished after nine tenths of the TTL becomes a dead letter. Without the
-subscriber, the task expires instead.
+Once a worker has created the subscriber, a task that is unfinished after nine tenths of the TTL becomes a dead letter. Until then,
+a queue that Celery has created keeps every task.
 
 Each revoked id is kept for 366 days. Only a passive `queue_declare` returns a queue's size, which includes unacknowledged tasks, but no
 delayed ones.
