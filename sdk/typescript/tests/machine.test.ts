@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Lane } from "../src/worker/lane";
-import { type Handlers, Machine } from "../src/worker/machine";
-import { type BrokerFrame, BUSY, type Push } from "../src/worker/push";
+import { type EndAt, type Handlers, Machine } from "../src/worker/machine";
+import { type BrokerFrame, BUSY, FAILED, type Push } from "../src/worker/push";
 import { Starts } from "../src/worker/starts";
 
 function push(id: number, sequences: number[], partition = 0): Push {
@@ -13,7 +13,7 @@ function push(id: number, sequences: number[], partition = 0): Push {
   return { id, partition, attempt: 1, ordering: "partition", ids, timestamps, sequences, keys: [], encoded: new Uint8Array() };
 }
 
-function setUp(concurrency: number, stopsOnHang = false) {
+function setUp(concurrency: number, endAt: EndAt = "never") {
   const starts = new Starts();
   const actions: string[] = [];
   const handlers: Handlers = {
@@ -25,7 +25,7 @@ function setUp(concurrency: number, stopsOnHang = false) {
     abandon: (_slot, _push, id) => actions.push(`abandon ${id}`),
     refused: () => undefined,
   };
-  const machine = new Machine(concurrency, handlers, stopsOnHang);
+  const machine = new Machine(concurrency, handlers, endAt);
   const open = (time = 0) => {
     const lane = new Lane(1000, time);
     machine.opened(lane, machine.jobsToReport(time), time);
@@ -106,16 +106,23 @@ test("an abandoned job holds up its partition, and its success is acknowledged o
   assert.deepEqual(actions, ["offer 1 from 0", "abandon 1:0", "offer 3 from 1", "offer 4 from 0"]);
 });
 
-test("the retry of a hung job keeps its attempt even before the worker has begun to retire", () => {
-  const { starts, open, receive } = setUp(2, true);
-  const lane = open();
-  receive(lane, 0, { pushes: [push(1, [0])] });
-  starts.claim(0, 0);
-  receive(lane, 10, { cancelled: [1] });
-  receive(lane, 1010, { pushes: [{ ...push(2, [0]), attempt: 2 }] });
-  const failure = lane.take(1010)?.results[0].failure;
-  assert.deepEqual([failure?.kind, failure?.retryAfterMs], [BUSY, 1000]);
-});
+for (const [endAt, concurrency, answer] of [
+  ["firstHang", 2, BUSY],
+  ["lastSlot", 1, BUSY],
+  ["lastSlot", 2, FAILED],
+  ["never", 1, FAILED],
+] as const) {
+  test(`the retry of a hung job is answered before the next tick: ${endAt}, ${concurrency} slots`, () => {
+    const { starts, open, receive } = setUp(concurrency, endAt);
+    const lane = open();
+    receive(lane, 0, { pushes: [push(1, [0])] });
+    starts.claim(0, 0);
+    receive(lane, 10, { cancelled: [1] });
+    receive(lane, 1010, { pushes: [{ ...push(2, [0]), attempt: 2 }] });
+    const failure = lane.take(1010)?.results[0].failure;
+    assert.deepEqual([failure?.kind, failure?.retryAfterMs], [answer, answer === BUSY ? 1000 : undefined]);
+  });
+}
 
 test("after a freeze, nothing starts until a frame arrives one interval later", () => {
   const { actions, open, receive } = setUp(1);

@@ -164,7 +164,7 @@ export class Driver {
     this.#ticker = undefined;
     this.#collect();
     for (const { machine } of this.#groups) machine.tick(now());
-    if (this.#subscription.stopOnHang || this.#subscription.tasks) this.#advanceRetirement();
+    if (this.#subscription.endAt !== "never") this.#advanceRetirement();
     this.#review();
   }
 
@@ -179,8 +179,7 @@ export class Driver {
   }
 
   #retireIfHung(): void {
-    const groups = this.#groups.filter(({ machine }) => this.#subscription.stopOnHang || machine.isClogged(now()));
-    const run = groups.map(({ machine }) => machine.firstHung(now())).find(Boolean);
+    const run = this.#groups.map(({ machine }) => machine.fatalHang(now())).find(Boolean);
     if (!run) return;
     const job = `partition ${run.push.partition}, id ${run.lastId}`;
     this.#fatal = new HQueueError("HUNG", `a job of ${this.#subscription.label} was given up and has not returned: ${job}`);

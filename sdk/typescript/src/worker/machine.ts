@@ -40,9 +40,12 @@ const STILL_HUNG: Failure = { kind: FAILED, reason: "an earlier run of this job 
 /** The next process can run the job, so this costs no attempt. The wait keeps the retry from spinning until then. */
 const LEFT_TO_OTHERS: Failure = { kind: BUSY, reason: STILL_HUNG.reason, retryAfterMs: 1000 };
 
+/** When hung jobs end a worker. */
+export type EndAt = "firstHang" | "lastSlot" | "never";
+
 export class Machine {
   readonly #handlers: Handlers;
-  readonly #stopsOnHang: boolean;
+  readonly #endAt: EndAt;
   readonly #lanes = new Set<Lane>();
   readonly #unconfirmed = new Unconfirmed(this.#lanes);
   readonly #orphans = new Orphans(this.#lanes, this.#unconfirmed);
@@ -66,8 +69,8 @@ export class Machine {
   /** Set once the worker is retiring: the runs that had a slot at that moment. */
   #delayingDrain: Set<Run> | undefined;
 
-  constructor(concurrency: number, handlers: Handlers, stopsOnHang = false) {
-    this.#stopsOnHang = stopsOnHang;
+  constructor(concurrency: number, handlers: Handlers, endAt: EndAt) {
+    this.#endAt = endAt;
     this.#concurrency = concurrency;
     this.#handlers = handlers;
   }
@@ -103,7 +106,9 @@ export class Machine {
     return [...new Set([...this.#unconfirmed.unreported(time), ...named].reverse())];
   }
 
-  firstHung(time: number): Run | undefined {
+  /** Returns a hung run if hung jobs are to end the worker. */
+  fatalHang(time: number): Run | undefined {
+    if (this.#endAt === "never" || (this.#endAt === "lastSlot" && !this.isClogged(time))) return undefined;
     return [...this.#slots.values()].find((run) => run.isHung(time));
   }
 
@@ -238,7 +243,7 @@ export class Machine {
     const others = this.#rivals.of(push);
     if (others.some((run) => run.isRetriedBy(push, time))) {
       // The retry can arrive before the tick that begins the retirement.
-      if (this.#stopsOnHang || this.#delayingDrain) return lane.report({ id, consumed: 0, failure: LEFT_TO_OTHERS });
+      if (this.#delayingDrain || this.fatalHang(time)) return lane.report({ id, consumed: 0, failure: LEFT_TO_OTHERS });
       this.#handlers.refused(push, STILL_HUNG.reason);
       return answer({ id, consumed: 0, failure: STILL_HUNG });
     }

@@ -75,7 +75,7 @@ export class SlotGroup {
         if (job.isLastAttempt) this.#context.post({ kind: "failedForGood", job, why });
       },
     };
-    this.machine = new Machine(subscription.concurrency, handlers, subscription.stopOnHang);
+    this.machine = new Machine(subscription.concurrency, handlers, subscription.endAt);
     this.owners = new Owners(brokers, new Attacher(brokers, cluster, subscription, jobsToReport), {
       wantsStreams: () => this.#wantsStreams(),
       hasJobsToReport: () => this.machine.hasJobsToReport(now()),

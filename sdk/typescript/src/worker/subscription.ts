@@ -8,6 +8,7 @@ import { Filter, type FilterOptions } from "../filter";
 import { type Position, positionText } from "../id";
 import { Writer } from "../wire/writer";
 import { MAX_CONCURRENCY } from "./lane";
+import type { EndAt } from "./machine";
 
 /** The settings of a worker, for `Tasks.run` and `Queue.subscribe`. */
 export interface WorkerOptions {
@@ -75,7 +76,7 @@ export interface Subscription {
   concurrency: number;
   isDefaultConcurrency: boolean;
   drainTimeoutMs: number;
-  stopOnHang: boolean;
+  endAt: EndAt;
 }
 
 const DEFAULT_CONCURRENCY = 16;
@@ -109,7 +110,7 @@ export function describeSubscription(queue: string, subscriber: string, options:
     concurrency,
     isDefaultConcurrency,
     drainTimeoutMs: checkNumber("drainTimeoutMs", options.drainTimeoutMs ?? DEFAULT_DRAIN_MS, 0),
-    stopOnHang: Boolean(options.stopOnHang),
+    endAt: options.stopOnHang ? "firstHang" : tasks ? "lastSlot" : "never",
   };
 }
 

@@ -334,7 +334,8 @@ final class Dispatcher {
 
   /** Whether the process is replaced after a hang, so that a hung job is left to the next one. */
   private boolean leavesHungJobs() {
-    return retiring || subscription.stopsAtFirstHang;
+    // A retry can arrive between the hang and the call of retire.
+    return retiring || subscription.stopsAtFirstHang || (subscription.onHungJob != null && givenUp.isBlocked());
   }
 
   /** Answers for the listeners that have called {@code System.exit}, and for hung ones if those stop the subscriber. Their current messages come again. */
