@@ -50,7 +50,7 @@ pub fn alter_queue_for_code(old: &QueueRecord, changes: &TQueueChanges, now_ms: 
 fn allowed(record: &QueueRecord, ttl: Option<i64>, window: Option<i64>) -> TQueueChanges {
     // Where the origin is not stored, only a value that differs from the default can be an operator's choice.
     let is_operators = |origin: Option<Origin>, is_default: bool| origin.map_or(!is_default, |origin| origin == Origin::Operator);
-    let has_ttl = is_operators(record.origins.ttl, record.is_for_jobs() && record.ttl_seconds == DEFAULT_TTL_SECONDS);
+    let has_ttl = is_operators(record.origins.ttl, record.is_created_for_jobs() && record.ttl_seconds == DEFAULT_TTL_SECONDS);
     let has_window = is_operators(record.origins.dedup_window, record.dedup_window_ms.is_none());
     let ttl = ttl.filter(|ttl| !has_ttl && *ttl > record.ttl_seconds);
     let window = window.filter(|window| !has_window && *window > record.dedup_window_ms());
@@ -122,6 +122,13 @@ mod tests {
         let long = declare(&short, Some(365 * DAY), None).0;
         let ttls = [created(), short, altered, long].map(|record| record.for_dead_letters(0).ttl_seconds);
         assert_eq!(ttls, [180 * DAY, 180 * DAY, 60, 365 * DAY]);
+    }
+
+    #[test]
+    fn jobs_in_an_existing_queue_end_no_hold() {
+        let plain = QueueRecord::from_spec(&TQueueSpec { purpose: None, ..spec(None, None) }, 0).unwrap().1;
+        let used = QueueRecord { used_for_jobs: true, ..plain };
+        assert!(used.is_for_jobs() && used.is_held_by_everybody());
     }
 
     #[test]

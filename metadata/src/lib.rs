@@ -51,6 +51,7 @@ pub use passed::{FormerTopics, PassedMessages};
 pub use progress::{Discards, KeyBacklog, Progress, Replayed, StoredEpoch};
 pub use queue::{
     FormerPartitions, FormerTtl, FullPolicy, Origin, Origins, QueueRecord, QueueState, Retention, check_dedup_window,
+    is_spec_for_jobs,
 };
 pub use record::{Record, Versioned};
 pub use registration::RegistrationWriter;

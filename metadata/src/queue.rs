@@ -92,6 +92,9 @@ pub struct QueueRecord {
     /// Set from the queue's creation until one of its subscribers is deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_former_subscribers: bool,
+    /// Set once a task layer has used a queue that none has created.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub used_for_jobs: bool,
 }
 
 /// Who has set the values that an application's code can set too. Where it is not stored, it counts as an operator.
@@ -178,6 +181,11 @@ impl Retention {
     }
 }
 
+/// Whether the request comes from a task layer.
+pub fn is_spec_for_jobs(spec: &TQueueSpec) -> bool {
+    spec.purpose.as_deref() == Some(JOBS)
+}
+
 impl QueueRecord {
     /// Validates a `createQueue` request.
     pub fn from_spec(spec: &TQueueSpec, created: i64) -> Result<(QueueName, Self), String> {
@@ -200,7 +208,7 @@ impl QueueRecord {
         let retention = Retention::from_spec(spec)?;
         // Generated Rust code sends 0 for an unset field.
         let dedup_window_ms = spec.dedup_window_ms.filter(|ms| *ms != 0).map(check_dedup_window).transpose()?;
-        let is_for_jobs = spec.purpose.as_deref() == Some(JOBS);
+        let is_for_jobs = is_spec_for_jobs(spec);
         let author = if is_for_jobs { Origin::Code } else { Origin::Operator };
         let origins = Origins {
             ttl: Some(if spec.ttl_is_default == Some(true) { Origin::Default } else { author }),
@@ -220,6 +228,7 @@ impl QueueRecord {
             former_partitions: Vec::new(),
             origins,
             no_former_subscribers: true,
+            used_for_jobs: false,
         };
         record.change_compression(spec.compression.as_deref())?;
         if is_for_jobs {
@@ -228,8 +237,12 @@ impl QueueRecord {
         Ok((name, record))
     }
 
-    /// Whether a task layer has created the queue.
+    /// Whether a task layer has created or used the queue.
     pub fn is_for_jobs(&self) -> bool {
+        self.used_for_jobs || self.is_created_for_jobs()
+    }
+
+    pub(crate) fn is_created_for_jobs(&self) -> bool {
         self.configuration.get(PURPOSE_KEY).is_some_and(|purpose| purpose == JOBS)
     }
 
@@ -237,9 +250,9 @@ impl QueueRecord {
         self.origins.ttl.unwrap_or(Origin::Operator)
     }
 
-    /// Whether every subscriber holds its unfinished messages past the TTL.
+    /// Whether every subscriber holds its unfinished messages past the TTL. The first job in an existing queue ends no hold.
     pub fn is_held_by_everybody(&self) -> bool {
-        self.ttl_origin() == Origin::Default && !self.is_for_jobs()
+        self.ttl_origin() == Origin::Default && !self.is_created_for_jobs()
     }
 
     /// The TTL of the queue's dead letters.
@@ -317,6 +330,7 @@ impl QueueRecord {
             former_partitions: Vec::new(),
             origins: Origins::default(),
             no_former_subscribers: true,
+            used_for_jobs: false,
         }
     }
 }

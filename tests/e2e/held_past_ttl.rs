@@ -33,13 +33,23 @@ fn unfinished_jobs_are_kept_and_finished_ones_expire() {
 
 #[test]
 fn a_queue_of_jobs_keeps_everything_for_its_first_worker() {
+    check_first_worker_gets_expired_job(&Broker::start());
+}
+
+#[test]
+fn a_queue_that_an_operator_has_created_keeps_jobs_for_their_first_worker() {
     let broker = Broker::start();
+    run(&broker, "create q --partitions 1 --ttl 1s").text();
+    check_first_worker_gets_expired_job(&broker);
+}
+
+fn check_first_worker_gets_expired_job(broker: &Broker) {
     broker.admin().declare_queue(jobs_spec(Some(1))).unwrap();
-    run(&broker, "add_subscriber q audit").text();
-    let job = enqueue(&broker, "mail", "early");
-    pass_ttl(&broker);
-    assert_eq!((broker.scan("q", 0).len(), named_holders(&broker)), (1, vec![None]));
-    let hook = Hook::subscribe(&broker);
+    run(broker, "add_subscriber q audit").text();
+    let job = enqueue(broker, "mail", "early");
+    pass_ttl(broker);
+    assert_eq!((broker.scan("q", 0).len(), named_holders(broker)), (1, vec![None]));
+    let hook = Hook::subscribe(broker);
     wait("it has run and expired", PATIENCE, || broker.scan("q", 0).is_empty());
     assert_eq!(hook.runs(), ["early"], "{job}");
 }

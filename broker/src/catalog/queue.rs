@@ -218,7 +218,7 @@ impl Queue {
         NamePlaces { home, former, among: record.partitions }
     }
 
-    /// Whether its messages are jobs: tasks or Celery have created it, or it has the subscriber of task workers.
+    /// Whether its messages are jobs: tasks or Celery have used it, or it has the subscriber of task workers.
     pub fn has_jobs(&self) -> bool {
         let is_for_jobs = self.record.lock().0.is_for_jobs();
         is_for_jobs || self.subscriptions.read().contains_key(TASK_SUBSCRIBER)

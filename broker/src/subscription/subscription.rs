@@ -36,7 +36,7 @@ pub const TASK_SUBSCRIBER: &str = Reporter::TASK_SUBSCRIBER;
 /// Whether task or Celery workers use this subscriber. They would create it at the earliest message.
 #[must_use]
 pub fn is_for_workers(name: &str, addresses: &[String]) -> bool {
-    [TASK_SUBSCRIBER, Reporter::CELERY_SUBSCRIBER].contains(&name) && addresses.is_empty()
+    super::WORKER_SUBSCRIBERS.contains(&name) && addresses.is_empty()
 }
 
 #[derive(Debug)]

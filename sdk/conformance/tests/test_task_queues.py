@@ -21,10 +21,13 @@ def test_a_new_queue_has_no_chosen_ttl(broker: Broker, serve: Serve) -> None:
     assert "ttl" not in settings(broker)
 
 
-def test_without_settings_an_enqueue_does_not_declare_an_existing_queue(broker: Broker, serve: Serve, proxy: Proxy) -> None:
+def test_the_first_enqueue_makes_an_existing_queue_one_of_jobs(broker: Broker, serve: Serve, proxy: Proxy) -> None:
+    """No worker has run, and the jobs have a key, so only the declaration shows that the names belong to tasks."""
     broker.create_queue("q")
-    serve(proxy.url, "mail").enqueue("mail a", f"mail b name=n delay={HOUR}")
-    assert declarations(proxy) == 0
+    service = serve(proxy.url, "mail", "report")
+    service.enqueue("mail a", f"mail b key=k name=n delay={HOUR}")
+    assert declarations(proxy) == 1
+    assert service.attempt(f"enqueue report c key=k name=n delay={HOUR}")[:2] == ["raise", "EXISTS"]
 
 
 @pytest.mark.parametrize("options", ["", "key=k idempotency=i", f"name=n delay={HOUR}"], ids=["plain", "idempotent", "named"])

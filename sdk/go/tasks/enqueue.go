@@ -42,7 +42,7 @@ func (r *Registry) store(ctx context.Context, puts []hqueue.Put) ([]hqueue.Recei
 	defer end()
 	ctx, cancel := context.WithTimeout(ctx, r.config.RetryFor)
 	defer cancel()
-	if err := r.declareSettings(ctx, client); err != nil {
+	if err := r.declareOnce(ctx, client); err != nil {
 		return make([]hqueue.Receipt, len(puts)), slices.Repeat([]error{err}, len(puts))
 	}
 	queue := client.Queue(r.queue)

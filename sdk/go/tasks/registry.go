@@ -156,7 +156,7 @@ func (r *Registry) logger() *slog.Logger {
 
 // withQueue declares the queue if the code has settings for it, or if the call finds it missing.
 func withQueue[T any](ctx context.Context, r *Registry, client *hqueue.Client, call func(*hqueue.Queue) (T, error)) (T, error) {
-	if err := r.declareSettings(ctx, client); err != nil {
+	if err := r.declareOnce(ctx, client); err != nil {
 		var none T
 		return none, err
 	}
@@ -174,9 +174,9 @@ func isQueueMissing(err error) bool {
 	return err != nil && hqueue.CodeOf(err) == hqueue.CodeNotFound && !maybeStored(err)
 }
 
-// declareSettings makes the code's TTL and deduplication window apply before the first use of the queue.
-func (r *Registry) declareSettings(ctx context.Context, client *hqueue.Client) error {
-	if r.isDeclared.Load() || (r.config.Queue.TTL == 0 && r.config.DedupWindow == 0) {
+// declareOnce declares the queue before its first use.
+func (r *Registry) declareOnce(ctx context.Context, client *hqueue.Client) error {
+	if r.isDeclared.Load() {
 		return nil
 	}
 	_, err := retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (struct{}, error) {

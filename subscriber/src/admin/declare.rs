@@ -13,7 +13,7 @@ static LOGGED: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
 
 impl QueueSpec {
     /// Whether it has a value that also applies to an existing queue.
-    pub(crate) const fn has_settings(&self) -> bool {
+    const fn has_settings(&self) -> bool {
         self.ttl_seconds != 0 || self.dedup_window.is_some()
     }
 }

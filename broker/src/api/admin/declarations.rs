@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_metadata::declared_changes;
+use hqueue_metadata::{declared_changes, is_spec_for_jobs};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::rpc;
 use hqueue_security::Action;
@@ -42,7 +42,8 @@ impl Declarations {
             found => found?,
         };
         let name = queue.name.as_str();
-        let (changes, mut warnings) = declared_changes(name, &queue.record().0, &spec).map_err(Refusal::invalid)?;
+        let record = queue.record().0;
+        let (changes, mut warnings) = declared_changes(name, &record, &spec).map_err(Refusal::invalid)?;
         if changes.ttl_seconds.is_some() || changes.dedup_window_ms.is_some() {
             match self.check_user(context, name) {
                 Ok(()) => self.alter.apply_declared(context, &queue, changes).await?,
@@ -50,6 +51,14 @@ impl Declarations {
                     warnings.push(format!("queue {name} keeps its settings until `hqueue alter` changes them: {denial}"))
                 }
             }
+        }
+        // A failure must not keep a worker from starting, because finishing jobs is what frees a full disk.
+        if is_spec_for_jobs(&spec)
+            && !record.is_for_jobs()
+            && self.check_user(context, name).is_ok()
+            && let Err(refusal) = self.alter.mark_for_jobs(context, &queue).await
+        {
+            warnings.push(format!("queue {name} may not keep jobs past its TTL until it has a worker: {refusal}"));
         }
         Ok(warnings)
     }

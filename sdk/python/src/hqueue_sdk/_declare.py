@@ -22,8 +22,6 @@ class Spec(NamedTuple):
     queue: str
     argument: bytes
     """That of `declareQueue`."""
-    has_settings: bool
-    """Whether the code gives a value that also applies to an existing queue."""
     command: str
     """Creates the queue from the command line."""
 
@@ -48,13 +46,13 @@ def specify(name: str, partitions: int, ttl: float | timedelta | None, *, for_jo
     command = f"hqueue create {name} --partitions {partitions}"
     if ttl is not None:
         command += f" --ttl {round(seconds)}"
-    return Spec(name, argument, ttl is not None or dedup_ms is not None, command)
+    return Spec(name, argument, command)
 
 
 class Declaration:
     def __init__(self, brokers: Brokers, spec: Spec) -> None:
-        self.is_due = spec.has_settings
-        """Whether it has to be sent before the queue is used. Otherwise it is needed only for a missing queue."""
+        self.is_due = True
+        """Whether no broker has got it yet."""
         self._brokers = brokers
         self._spec = spec
 

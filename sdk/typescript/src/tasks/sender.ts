@@ -26,20 +26,18 @@ export class Sender {
   readonly #numbered: Numbered;
   readonly #named: Named;
   readonly #keys = new KeyOrder();
-  /** Whether the code has settings for the queue that no broker has got yet. */
-  #isDeclarationDue: boolean;
+  #isDeclarationDue = true;
 
   constructor(client: Client, queue: string, { partitions, ttlMs, dedupWindowMs }: TasksOptions) {
     this.client = client;
     this.#session = sessionOf(client);
     this.#declaration = { partitions, ttlMs, dedupWindowMs, purpose: "jobs" };
-    this.#isDeclarationDue = (ttlMs ?? dedupWindowMs) !== undefined;
     this.#layout = new Layout(queue, this.#session.jobs, (timeoutMs, lookUp) => this.withQueue({ timeoutMs }, lookUp));
     this.#numbered = new Numbered(this.#session, this.#layout);
     this.#named = new Named(this.#session, queue, (options, call) => this.withQueue(options, call));
   }
 
-  /** Unless the code has settings for the queue, it is declared only if the call finds it missing, which saves a round trip. */
+  /** Declares the queue before the first call, and again if a call finds it missing. */
   async withQueue<T>(options: CallOptions, call: () => Promise<T>): Promise<T> {
     if (this.#isDeclarationDue) await this.#declare(options);
     try {

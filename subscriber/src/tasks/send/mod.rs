@@ -61,7 +61,7 @@ struct Feeder {
     requests: JoinSet<Answer>,
     /// Whether there was more than one job when calls were last started.
     is_busy: bool,
-    /// Whether the code has settings for the queue that this feeder has not sent yet.
+    /// Whether this feeder has yet to declare the queue.
     is_declaration_due: bool,
 }
 
@@ -74,7 +74,6 @@ impl Feeder {
                 Err(error) => backlog.fail_due(&error),
             }
         };
-        let is_declaration_due = connection.spec.has_settings();
         let mut feeder = Self {
             connection,
             backlog,
@@ -82,7 +81,7 @@ impl Feeder {
             sender,
             requests: JoinSet::new(),
             is_busy: false,
-            is_declaration_due,
+            is_declaration_due: true,
         };
         loop {
             feeder.step().await;

@@ -85,6 +85,21 @@ impl QueueAlter {
         if changes.ttl_seconds.is_some() {
             self.propagate_ttl(name).await?;
         }
+        self.settle(context, queue, changes).await
+    }
+
+    /// Makes it a queue of jobs, which keeps them for its first worker.
+    pub async fn mark_for_jobs(&self, context: RequestContext, queue: &Queue) -> Result<(), Refusal> {
+        let mark = |record: &mut QueueRecord| {
+            record.used_for_jobs |= record.uid == queue.uid;
+            Ok::<_, Refusal>(())
+        };
+        self.broker.metadata.update(&paths::queue(queue.name.as_str()), mark).await?;
+        self.settle(context, queue, only_ttl(None)).await
+    }
+
+    /// Waits until the brokers that answer have applied the queue's record.
+    async fn settle(&self, context: RequestContext, queue: &Queue, changes: TQueueChanges) -> Result<(), Refusal> {
         let args = AlterQueueArgs { queue_name: queue.wire_name(), changes, dry_run: false };
         self.alter_local(context, args.clone()).await?;
         self.broker.router.settle::<AlterQueue>(&args).await;

@@ -12,12 +12,13 @@ use crate::partition::MessageScanner;
 use crate::problem::Kind;
 use crate::wire::to_i64;
 
-/// A queue that no task layer has created is judged once, by this many of its first messages, which one small read returns.
+/// Jobs can also come over HTTP or from an outbox. A queue that no task layer has used is judged once, by this many of its
+/// first messages, which one small read returns.
 const SAMPLE_MESSAGES: u32 = 64;
 const SAMPLE_BYTES: usize = 64 << 10;
 
 pub async fn problem(queue: &Queue) -> Option<TProblem> {
-    if queue.subscription_count() > 0 || queue.letters.is_some() || queue.holds_jobs.get() == Some(&false) {
+    if queue.subscription_count() > 0 || queue.letters.is_some() {
         return None;
     }
     let mut jobs = 0;
@@ -37,10 +38,13 @@ pub async fn problem(queue: &Queue) -> Option<TProblem> {
 }
 
 async fn holds_jobs(queue: &Queue, partition: i16) -> Option<bool> {
+    if queue.has_jobs() {
+        return Some(true);
+    }
     if let Some(known) = queue.holds_jobs.get() {
         return Some(*known);
     }
-    let found = queue.record().0.is_for_jobs() || has_invented_key(queue, partition).await?;
+    let found = has_invented_key(queue, partition).await?;
     Some(*queue.holds_jobs.get_or_init(|| found))
 }
 

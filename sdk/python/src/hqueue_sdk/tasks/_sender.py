@@ -86,7 +86,7 @@ class Sender:
         return Sender(self.name, None, self._partitions, self._ttl, self._retry_for, self._dedup_ms)
 
     def with_queue(self, call: Callable[[Queue], T]) -> T:
-        """Unless the code has settings for the queue, it is declared only if the call finds it missing, which saves a round trip."""
+        """Declares the queue before the first call, and again if a call finds it missing."""
         declaration = self.destination.declaration
         if declaration.is_due:
             block_on(declaration.send())

@@ -21,8 +21,7 @@ public final class JobSender {
   private final QueueDeclaration declaration;
   private final Routes routes;
   private final JobPublisher publisher;
-  /** Whether the code has settings for the queue that no broker has got yet. */
-  private volatile boolean isDeclarationDue;
+  private volatile boolean isDeclarationDue = true;
 
   /**
    * One try of a call that is safe to repeat.
@@ -37,7 +36,6 @@ public final class JobSender {
   public JobSender(HQueueClient client, String name, int partitions, Duration ttl, Duration retryFor, Duration dedupWindow) {
     queue = new HQueue(client, name, false, 0);
     declaration = new QueueDeclaration(partitions, ttl, dedupWindow, "jobs");
-    isDeclarationDue = declaration.hasSettings();
     retryForMs = Threads.millis(retryFor);
     routes = new Routes(queue);
     publisher = new JobPublisher(this, routes);
@@ -224,7 +222,7 @@ public final class JobSender {
     }
   }
 
-  /** Unless the code has settings for the queue, it is declared only if the call finds it missing, which saves a round trip. */
+  /** Declares the queue before the first call, and again if a call finds it missing. */
   public <T> T creatingIfMissing(int patienceMs, Try<T> call) throws HQueueException {
     if (isDeclarationDue) {
       declare(patienceMs);
