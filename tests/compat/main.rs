@@ -5,6 +5,7 @@ mod fifth_release;
 mod fourth_release;
 mod named_puts;
 mod opened;
+mod origins;
 mod second_release;
 mod seventh_release;
 mod sixth_release;
