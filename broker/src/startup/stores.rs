@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_coordination::embedded::{EmbeddedCoordinator, JOURNAL_NAME};
+use hqueue_coordination::embedded::{EmbeddedCoordinator, JOURNAL_NAME, Urgencies, Urgency};
 use hqueue_coordination::parent_of;
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
 use hqueue_hbase::store::{HBaseOptions, HBaseStore};
@@ -24,6 +24,7 @@ use super::start_error::StartError;
 use super::store_kind;
 use crate::cluster::BrokerMarks;
 use crate::memory::{MemoryPlan, Use};
+use crate::subscription::WORKER_SUBSCRIBERS;
 
 /// How long one attempt to open HBase may take.
 const OPEN_PATIENCE: Duration = Duration::from_secs(30);
@@ -117,13 +118,24 @@ fn open_embedded(folder: &DataFolder) -> Result<EmbeddedCoordinator, StartError>
         let (data, journal) = (folder.path().display().to_string(), journal.display().to_string());
         return Err(StartError::CoordinationLost { data, journal });
     }
-    // `alter`, `disable` and `drop` update a queue's record.
-    let is_queue_record = |path: &str| parent_of(path) == Some(paths::QUEUES);
-    let coordinator = EmbeddedCoordinator::open_with_reserve(Arc::new(RealDisk), &dir, is_queue_record)?;
+    let urgencies = Urgencies { create: urgency_of_creation, set: urgency_of_update };
+    let coordinator = EmbeddedCoordinator::open_with_reserve(Arc::new(RealDisk), &dir, urgencies)?;
     if let Err(error) = fs::set_permissions(&dir, fs::Permissions::from_mode(0o700)) {
         tracing::warn!("cannot restrict access to {}, which holds webhook secrets: {error}", dir.display());
     }
     Ok(coordinator)
+}
+
+/// Jobs are kept for their first worker, which creates its subscriber, the checkpoints and their parents.
+fn urgency_of_creation(path: &str) -> Urgency {
+    let below_queue: Vec<&str> = path.strip_prefix(paths::QUEUES).unwrap_or_default().split('/').skip(2).collect();
+    let is_for_workers = below_queue.iter().any(|part| WORKER_SUBSCRIBERS.contains(part));
+    if is_for_workers || below_queue.len() == 1 { Urgency::Progress } else { Urgency::None }
+}
+
+/// `alter`, `disable` and `drop` update a queue's record. A held message is freed only once a checkpoint after it is stored.
+fn urgency_of_update(path: &str) -> Urgency {
+    if parent_of(path) == Some(paths::QUEUES) { Urgency::Remedy } else { Urgency::Progress }
 }
 
 /// Waits for HBase indefinitely, unless another kind of server answers at its address.

@@ -8,6 +8,7 @@
 //!   ephemeral nodes go on. So do the writes that may use the [reserve](EmbeddedCoordinator::open_with_reserve).
 
 mod change;
+mod emergency;
 mod queue;
 mod stage;
 mod tree;
@@ -25,11 +26,13 @@ use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
 
 use self::change::Change;
+use self::emergency::{Emergency, RESERVE_BYTES};
+pub use self::emergency::{Urgencies, Urgency};
 use self::queue::{Item, Queue};
 use self::stage::{Write, Written};
 use self::tree::Tree;
 use self::watches::Watches;
-use self::writer::{Emergency, Writer};
+use self::writer::Writer;
 use crate::{
     BoxFuture, CoordinationError, Coordinator, Created, MAX_PAYLOAD_BYTES, Node, NodeKind, Observed, SessionState, check_path,
 };
@@ -38,7 +41,6 @@ use crate::{
 pub const JOURNAL_NAME: &str = "coordination.journal";
 
 const RESERVE_NAME: &str = "reserve";
-const RESERVE_BYTES: u64 = 1 << 20;
 
 /// A session on a tree that this process keeps. Dropping it ends the session; dropping the last one of a tree waits for the write in
 /// hand.
@@ -83,14 +85,13 @@ impl EmbeddedCoordinator {
         Self::start(disk, dir, None)
     }
 
-    /// Like [`open`](Self::open), and sets 1 MiB aside for a full disk. Deletions may use it, and so may updates of the paths for which
-    /// `frees_space` returns true.
+    /// Like [`open`](Self::open), and sets 1 MiB aside for a full disk, which the urgent writes may use.
     ///
     /// # Errors
     /// Those of `open`.
-    pub fn open_with_reserve(disk: Arc<dyn Disk>, dir: &Path, frees_space: fn(&str) -> bool) -> Result<Self, JournalError> {
+    pub fn open_with_reserve(disk: Arc<dyn Disk>, dir: &Path, urgencies: Urgencies) -> Result<Self, JournalError> {
         let reserve = Arc::new(Reserve::new(Arc::clone(&disk), dir.join(RESERVE_NAME), RESERVE_BYTES));
-        Self::start(disk, dir, Some(Emergency { reserve, frees_space }))
+        Self::start(disk, dir, Some(Emergency { reserve, urgencies }))
     }
 
     fn start(disk: Arc<dyn Disk>, dir: &Path, emergency: Option<Emergency>) -> Result<Self, JournalError> {

@@ -6,10 +6,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use hqueue_storage::disk::Reserve;
 use hqueue_storage::journal::{Journal, JournalError, RecordBatch};
 
 use super::change::Change;
+use super::emergency::{Emergency, Urgency};
 use super::queue::{Call, Item};
 use super::stage::{Stage, Write, Written};
 use super::{Inner, Session};
@@ -18,22 +18,8 @@ use crate::CoordinationError;
 /// What the writer answers its calls, in their order.
 type Outcomes = Vec<Result<Written, CoordinationError>>;
 
-/// Space for the writes that free a full disk. Others, such as checkpoints, would soon use it up.
-#[derive(Clone, Debug)]
-pub(super) struct Emergency {
-    pub(super) reserve: Arc<Reserve>,
-    pub(super) frees_space: fn(&str) -> bool,
-}
-
-impl Emergency {
-    fn admits(&self, write: &Write) -> bool {
-        match write {
-            Write::Create { .. } => false,
-            Write::Set { path, .. } => (self.frees_space)(path),
-            Write::Delete { .. } => true,
-        }
-    }
-}
+/// What the reserve lends at a time to a compaction, which is the snapshot of some dozens of subscribers.
+const COMPACTION_STEP_BYTES: u64 = 64 << 10;
 
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -41,13 +27,15 @@ pub(super) struct Writer {
     journal: Journal,
     batch: RecordBatch,
     emergency: Option<Emergency>,
-    /// The last append failed.
+    /// An append has failed, and the journal has not recovered since.
     failing: bool,
+    /// The journal's length after the last compaction on a full disk. Another one gains nothing until that has changed.
+    compacted_len: u64,
 }
 
 impl Writer {
     pub(super) fn new(inner: Arc<Inner>, journal: Journal, emergency: Option<Emergency>) -> Self {
-        Self { inner, journal, batch: RecordBatch::default(), emergency, failing: false }
+        Self { inner, journal, batch: RecordBatch::default(), emergency, failing: false, compacted_len: 0 }
     }
 
     /// Serves until the last session has ended.
@@ -106,14 +94,37 @@ impl Writer {
     ) -> Result<(Outcomes, Vec<Change>), CoordinationError> {
         let emergency =
             self.emergency.clone().filter(|_| matches!(error, CoordinationError::NoSpace(_))).ok_or_else(|| error.clone())?;
-        let (outcomes, changes) = self.decide(calls, |write| (!emergency.admits(write)).then_some(error));
+        if !emergency.has_room_for_progress() {
+            self.rewrite_from_reserve(&emergency);
+        }
+        let has_room = emergency.has_room_for_progress();
+        let admits = |write: &Write| match emergency.urgency(write) {
+            Urgency::None => false,
+            Urgency::Progress => has_room,
+            Urgency::Remedy => true,
+        };
+        let (outcomes, changes) = self.decide(calls, |write| (!admits(write)).then_some(error));
         if self.encode(&changes) {
-            let is_no_space = |error: &JournalError| matches!(error, JournalError::NoSpace { .. });
             let stored = emergency.reserve.lend(self.batch.byte_len() as u64, is_no_space, || self.journal.append(&self.batch));
             emergency.reserve.refill();
             stored.map_err(error_of)?;
         }
         Ok((outcomes, changes))
+    }
+
+    /// Returns the space that the journal has taken from the reserve.
+    fn rewrite_from_reserve(&mut self, emergency: &Emergency) {
+        if self.compacted_len == self.journal.byte_len() {
+            return;
+        }
+        let tree = self.inner.tree();
+        let rewrite = || self.journal.rewrite(&mut |snapshot| tree.snapshot(&mut |parts| snapshot.push(parts)));
+        let rewritten = emergency.reserve.lend(COMPACTION_STEP_BYTES, is_no_space, rewrite);
+        emergency.reserve.refill();
+        self.compacted_len = self.journal.byte_len();
+        if let Err(error) = rewritten {
+            tracing::warn!(%error, "cannot compact the metadata journal on a full disk, so checkpoints are not stored");
+        }
     }
 
     /// `unkept` says why a write cannot be stored, if so.
@@ -143,15 +154,19 @@ impl Writer {
         // If the disk still fails, the append reports the original error.
         let _ = self.journal.repair(&mut |snapshot| self.inner.tree().snapshot(&mut |parts| snapshot.push(parts)));
         let kept = self.journal.append(&self.batch);
+        self.emergency.iter().filter(|_| kept.is_ok()).for_each(|emergency| emergency.reserve.refill());
         match &kept {
-            Ok(()) if self.failing => tracing::info!("the metadata journal accepts writes again"),
+            // On a full disk, an append still succeeds if it fits into a page that the reserve has lent.
+            Ok(()) if self.failing && self.emergency.as_ref().is_none_or(Emergency::is_replenished) => {
+                tracing::info!("the metadata journal accepts writes again");
+                self.failing = false;
+            }
             Err(error) if !self.failing => {
-                tracing::error!(%error, event = "metadata_write_failed", "cannot write the metadata journal")
+                tracing::error!(%error, event = "metadata_write_failed", "cannot write the metadata journal");
+                self.failing = true;
             }
             _ => {}
         }
-        self.failing = kept.is_err();
-        self.emergency.iter().filter(|_| kept.is_ok()).for_each(|emergency| emergency.reserve.refill());
         kept.map_err(error_of)
     }
 
@@ -211,6 +226,10 @@ impl Drop for EndQueue {
     fn drop(&mut self) {
         self.0.queue.end();
     }
+}
+
+const fn is_no_space(error: &JournalError) -> bool {
+    matches!(error, JournalError::NoSpace { .. })
 }
 
 fn error_of(error: JournalError) -> CoordinationError {

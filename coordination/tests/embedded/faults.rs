@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use hqueue_coordination::embedded::EmbeddedCoordinator;
+use hqueue_coordination::embedded::{EmbeddedCoordinator, Urgencies, Urgency};
 use hqueue_coordination::{CoordinationError as E, Coordinator, NodeKind, Observed};
 use hqueue_storage::disk::{Disk, PowerCut, SimulatedDisk, read_file, write_file_atomically};
 use hqueue_storage::journal::JournalError;
@@ -48,27 +48,69 @@ async fn a_full_disk_refuses_persistent_writes_until_there_is_space() {
     assert_eq!(found, [("/p".to_owned(), (b"new".to_vec(), 1))].into());
 }
 
+fn open_with_reserve(disk: &SimulatedDisk) -> EmbeddedCoordinator {
+    let set = |path: &str| match path {
+        "/queue" => Urgency::Remedy,
+        "/progress" => Urgency::Progress,
+        _ => Urgency::None,
+    };
+    let urgencies = Urgencies { create: |_| Urgency::None, set };
+    EmbeddedCoordinator::open_with_reserve(Arc::new(disk.clone()), Path::new(DIR), urgencies).unwrap()
+}
+
 #[tokio::test]
-async fn only_writes_that_free_space_use_the_reserve() {
+async fn progress_is_stored_for_as_long_as_the_disk_is_full() {
     let disk = SimulatedDisk::new();
-    let open =
-        || EmbeddedCoordinator::open_with_reserve(Arc::new(disk.clone()), Path::new(DIR), |path| path == "/queue").unwrap();
+    let c = open_with_reserve(&disk);
+    c.create("/progress", b"", NodeKind::Persistent).await.unwrap();
+    disk.set_free_bytes(Some(0));
+    // Together these are four times as large as the reserve.
+    for round in 0..200 {
+        c.set("/progress", &vec![round; 20_000], None).await.unwrap();
+    }
+    let found = dump(&*open(&disk.power_cut(PowerCut::LoseUnsynced))).await;
+    assert_eq!(found, [("/progress".to_owned(), (vec![199; 20_000], 200))].into());
+}
+
+#[tokio::test]
+async fn progress_leaves_room_for_a_remedy_if_the_journal_cannot_be_compacted() {
+    let disk = SimulatedDisk::new();
+    let c = open_with_reserve(&disk);
+    for path in ["/queue", "/progress"] {
+        c.create(path, b"", NodeKind::Persistent).await.unwrap();
+    }
+    for n in 0..15 {
+        c.create(&format!("/{n}"), &vec![0; 60_000], NodeKind::Persistent).await.unwrap();
+    }
+    disk.set_free_bytes(Some(0));
+    let mut last = Ok(0);
+    for _ in 0..100 {
+        last = c.set("/progress", &vec![1; 20_000], None).await;
+    }
+    assert!(matches!(last, Err(E::NoSpace(_))), "{last:?}");
+    assert_eq!(c.set("/queue", &vec![1; 20_000], None).await, Ok(1));
+}
+
+#[tokio::test]
+async fn only_urgent_writes_use_the_reserve() {
+    let disk = SimulatedDisk::new();
+    let open = || open_with_reserve(&disk);
     let c = open();
-    for path in ["/queue", "/checkpoint", "/0", "/1"] {
+    for path in ["/queue", "/other", "/0", "/1"] {
         c.create(path, b"", NodeKind::Persistent).await.unwrap();
     }
     c.close().await;
     for round in 0..2 {
         disk.set_free_bytes(Some(0));
         let c = open();
-        let (checkpoint, queue) = tokio::join!(c.set("/checkpoint", b"1", None), c.set("/queue", b"disabled", None));
-        assert!(matches!(checkpoint, Err(E::NoSpace(_))), "{checkpoint:?}");
+        let (other, queue) = tokio::join!(c.set("/other", b"1", None), c.set("/queue", b"disabled", None));
+        assert!(matches!(other, Err(E::NoSpace(_))), "{other:?}");
         assert_eq!(queue, Ok(round + 1));
         c.delete(&format!("/{round}"), None).await.unwrap();
         assert!(matches!(c.create("/new", b"", NodeKind::Persistent).await, Err(E::NoSpace(_))));
         c.close().await;
     }
-    let expected = [("/checkpoint".to_owned(), (Vec::new(), 0)), ("/queue".to_owned(), (b"disabled".to_vec(), 2))];
+    let expected = [("/other".to_owned(), (Vec::new(), 0)), ("/queue".to_owned(), (b"disabled".to_vec(), 2))];
     assert_eq!(dump(&open()).await, expected.into());
 }
 

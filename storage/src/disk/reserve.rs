@@ -35,6 +35,12 @@ impl Reserve {
         *is_full = *is_full || self.grow().is_ok();
     }
 
+    /// The space that it can still lend.
+    #[must_use]
+    pub fn available(&self) -> u64 {
+        self.disk.open(&self.path).and_then(|file| file.len()).unwrap_or(0)
+    }
+
     /// Runs a write of about `bytes`. For as long as it fails for lack of space, releases that much and repeats it: another writer may
     /// take the space first. Call [`refill`](Self::refill) once the disk has space again.
     ///
