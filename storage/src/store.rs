@@ -183,6 +183,11 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         true
     }
 
+    /// The free space on the local disk that has the queue, if there is one.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Why appends currently fail, if they do. The store recovers by itself, and this handle stays valid.
     fn write_failure(&self) -> Option<String> {
         None

@@ -435,6 +435,11 @@ impl QueueStore for QueueHandle {
         self.log().state.overdue().may_delete
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        let state = &self.log().state;
+        state.shared.data.disk.free_bytes(&state.dir).ok()
+    }
+
     fn write_failure(&self) -> Option<String> {
         self.log().state.health.failure()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Event, Need};
-use hqueue_metadata::Replayed;
+use hqueue_metadata::{GiveUpAfter, Replayed};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
@@ -20,6 +20,8 @@ use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
 /// Lets the letters of a steady stream share their writes, and is a quarter of the shortest margin before expiry.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// Room for the letters of the messages that have been read ahead, which is 32 MiB for each of 32 partitions by default.
+const SPARE_DISK_BYTES: u64 = 1 << 30;
 
 /// Starts the task if the state calls for it. Otherwise returns when it will, if that is soon.
 pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: Instant) -> Option<Instant> {
@@ -79,12 +81,20 @@ fn can_read(state: &WorkerState, now: Instant) -> bool {
     state.reading.can_read(now) && !state.scheduling.is_in_turn() && !state.reading.is_suspended(now)
 }
 
+/// A letter is a copy, and a message that waits for its letter is not delivered. Letters that filled the disk would therefore stop the
+/// work that can free it. A duration still applies, because it says that older messages must not be delivered.
+fn lacks_space(context: &WorkerContext) -> bool {
+    context.options().give_up_after() == GiveUpAfter::Ttl
+        && context.store.free_bytes().is_some_and(|free| free < SPARE_DISK_BYTES)
+}
+
 /// The id below which messages are given up now.
-fn cutoff(worker: &SubscriptionWorker, state: &WorkerState) -> MessageId {
+fn cutoff(worker: &SubscriptionWorker, state: &WorkerState, lacks_space: bool) -> MessageId {
     let context = &worker.context;
     // A job that is still running since before a restart may finish first, so its worker gets time to name it.
     let may_be_named = state.delivery.hold().awaits_jobs() && state.takeover.age() < context.options().worker_timeout();
-    if may_be_named || state.delivery.is_held() || is_suspended(context) || context.gate.is_leaving(worker.partition()) {
+    let is_stopped = lacks_space || state.delivery.is_held() || is_suspended(context);
+    if may_be_named || is_stopped || context.gate.is_leaving(worker.partition()) {
         return MessageId::MIN;
     }
     MessageId::new(age_limit(context, state).map_or(0, |limit| limit.cutoff_ms(&context.store.now())), 0)
@@ -95,15 +105,16 @@ async fn run(worker: Arc<SubscriptionWorker>) {
     let context = &worker.context;
     let reader = BatchReader::without_sender(&worker);
     let memory = reader.reserve().await;
+    let lacks_space = lacks_space(context);
     let (report, below) = {
         let state = worker.lock();
-        (state.delivery.report(), cutoff(&worker, &state))
+        (state.delivery.report(), cutoff(&worker, &state, lacks_space))
     };
     let read_to = report.read_position.id;
     // The checkpoint of a quiet queue is old although its next message is not. A store error is reported by the next read.
     let unread = if read_to < below { first_after(&worker, read_to).await.ok() } else { None };
     let (action, epoch) = worker.update(|state| {
-        let below = cutoff(&worker, state);
+        let below = cutoff(&worker, state, lacks_space);
         let has_old_unread = unread.is_some_and(|unread| unread < below);
         let read_end = state.delivery.report().read_position.id.successor();
         state.handle(Event::GiveUp(if has_old_unread { below } else { below.min(read_end) }));
