@@ -364,6 +364,12 @@ impl Queue {
         Ok(())
     }
 
+    /// Whether the store may have expired messages that it only hides, as it does just after a start. A hold shows them again.
+    pub fn may_hide_expired(&self) -> bool {
+        let record = self.record().0;
+        !self.store.may_delete_expired() && self.store.now().cutoff_ms(record.ttl_seconds.saturating_mul(1000)) > record.created
+    }
+
     /// Builds a subscriber's initial checkpoint and keeps the messages after it.
     pub async fn initial_checkpoint(&self, subscriber: &str, partition: i16, id: MessageId) -> Result<Checkpoint, Refusal> {
         self.settle_expiry(partition, id).await?;

@@ -114,7 +114,8 @@ impl SubscriptionAdmin {
         if is_for_workers(&name, &[]) {
             let args = rpc::SubscriberStatusArgs { queue_name: queue_name.clone(), subscriber: subscriber.clone() };
             let status = Status::new(Arc::clone(&self.broker)).subscriber(context, args).await?;
-            if let Some(preview) = DeletionPreview::of(&status, &name) {
+            if let Some(mut preview) = DeletionPreview::of(&status, &name) {
+                preview.exact &= !self.broker.registry.find(&queue_name).await?.may_hide_expired();
                 preview.check_repeats_nothing(&String::from_utf8_lossy(&queue_name), &name)?;
             }
         }
