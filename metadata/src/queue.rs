@@ -242,7 +242,7 @@ impl QueueRecord {
         self.used_for_jobs || self.is_created_for_jobs()
     }
 
-    pub(crate) fn is_created_for_jobs(&self) -> bool {
+    pub fn is_created_for_jobs(&self) -> bool {
         self.configuration.get(PURPOSE_KEY).is_some_and(|purpose| purpose == JOBS)
     }
 

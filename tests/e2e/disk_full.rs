@@ -7,6 +7,9 @@ use std::{fs, io};
 use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
 use hqueue_tests::finished_job::FinishedJob;
 use hqueue_tests::gateway::put_for_ids;
+use hqueue_tests::holds::{jobs_spec, pass_ttl};
+use hqueue_tests::job_changes::{Hook, enqueue};
+use hqueue_tests::letters::letters;
 use hqueue_tests::message::to_put;
 use hqueue_tests::order::check_order;
 use hqueue_tests::small_disk::SmallDisk;
@@ -34,6 +37,16 @@ fn fill(broker: &Broker) -> Vec<Id> {
 fn take_the_rest(path: &Path) {
     let taken = io::copy(&mut io::repeat(1), &mut fs::File::create(path).unwrap());
     assert_eq!(taken.unwrap_err().kind(), io::ErrorKind::StorageFull);
+}
+
+/// Uses up the last page of the metadata journal with new subscribers of the queue `other`.
+fn fill_metadata_page(broker: &Broker) {
+    let is_refused = |n: u32| broker.run(&["add_subscriber", "other", &format!("s{}{n}", broker.pid())]).code != Some(0);
+    assert!((0..1000).any(is_refused));
+}
+
+fn has_space(broker: &Broker) -> bool {
+    put_for_ids(&mut broker.gateway(), "other", 0, vec![to_put("t", vec![b'x'; 500_000])]).is_ok()
 }
 
 fn is_stored(broker: &Broker, ids: &[Id]) -> bool {
@@ -101,12 +114,48 @@ fn commits_and_status_name_the_full_disk() {
     broker.run(&["add_subscriber", "q", "s"]).text();
     let ids = broker.put("q", 0, &["a"; 5000]);
     fill(&broker);
+    fs::remove_file(broker.data().join("coordination/reserve")).unwrap();
     take_the_rest(&disk.path().join("rest"));
     let mut gateway = broker.gateway();
     let failed = ids.into_iter().map(|id| gateway.commit("q".into(), "s".into(), 0, id.into())).find(Result::is_err);
     assert_eq!(refusal(failed.unwrap()).code, TErrorCode::NO_SPACE);
     let partition = broker.status("q").partitions.unwrap().remove(0);
     assert_eq!(partition.state.as_deref(), Some("online"), "{partition:?}");
+    drop(broker);
+}
+
+#[test]
+#[ignore = "needs the right to mount a tmpfs"]
+fn a_full_disk_is_freed_by_finishing_the_held_jobs() {
+    let disk = SmallDisk::mount(16).unwrap();
+    let broker = Broker::with(Setup { data: Some(disk.path().join("data")), ..Setup::default() });
+    broker.create("other", 1);
+    broker.admin().declare_queue(jobs_spec(Some(1))).unwrap();
+    let acknowledged = fill(&broker);
+    take_the_rest(&disk.path().join("rest"));
+    fill_metadata_page(&broker);
+
+    let consumer = Consumer::start();
+    broker.subscribe("q", "tasks", &consumer.address(), &[("give-up-after", "never")]);
+    wait("there is space", PATIENCE, || has_space(&broker));
+    wait("every job has run", PATIENCE, || consumer.count() >= acknowledged.len());
+    drop(broker);
+}
+
+#[test]
+#[ignore = "needs the right to mount a tmpfs"]
+fn old_jobs_are_not_copied_to_dead_letters_on_a_disk_that_they_would_fill() {
+    let disk = SmallDisk::mount(64).unwrap();
+    let broker = Broker::with(Setup { data: Some(disk.path().join("data")), ..Setup::default() });
+    broker.admin().declare_queue(jobs_spec(Some(1))).unwrap();
+    let hook = Hook::subscribe(&broker);
+    broker.run(&["pause", "q", "tasks"]).text();
+    let job = enqueue(&broker, "mail", "old");
+    pass_ttl(&broker);
+    pass_ttl(&broker);
+    broker.run(&["unpause", "q", "tasks"]).text();
+    wait("the job has run", PATIENCE, || hook.runs() == ["old"]);
+    assert_eq!(letters(&broker, "q", "tasks").len(), 0, "{job}");
     drop(broker);
 }
 
@@ -126,9 +175,7 @@ fn every_remedy_frees_a_full_disk_also_after_a_restart() {
         }
         fill(&broker);
         take_the_rest(&rest);
-        // New subscribers use up the last page of the metadata journal.
-        let is_refused = |n: u32| broker.run(&["add_subscriber", "other", &format!("s{}{n}", broker.pid())]).code != Some(0);
-        assert!((0..1000).any(is_refused));
+        fill_metadata_page(&broker);
         if restarts {
             broker.kill();
             broker.restart();
@@ -137,8 +184,7 @@ fn every_remedy_frees_a_full_disk_also_after_a_restart() {
         for words in commands {
             broker.run(words).text();
         }
-        let large = || vec![to_put("t", vec![b'x'; 500_000])];
-        wait("other queues have space", PATIENCE, || put_for_ids(&mut broker.gateway(), "other", 0, large()).is_ok());
+        wait("other queues have space", PATIENCE, || has_space(&broker));
     }
     drop(broker);
 }

@@ -3,23 +3,11 @@
 use hqueue_protocol::generated::{THQueueAdminServiceSyncClient, TQueueSpec};
 use hqueue_tests::clock::FAKETIME;
 use hqueue_tests::deferred::run;
-use hqueue_tests::holds::{check_jobs_outlast_the_ttl, named_holders, pass_ttl};
+use hqueue_tests::holds::{check_jobs_outlast_the_ttl, jobs_spec, named_holders, pass_ttl};
 use hqueue_tests::job_changes::{Hook, change, enqueue, reach, wait_for_letters};
 use hqueue_tests::letters::letters;
 use hqueue_tests::{Broker, PATIENCE, Setup, wait};
 use tempfile::TempDir;
-
-/// What the code of a task layer says about `q`.
-fn jobs_spec(ttl_seconds: Option<i64>) -> TQueueSpec {
-    TQueueSpec {
-        name: Some("q".into()),
-        partitions: Some(1),
-        ttl_seconds: ttl_seconds.or(Some(604_800)),
-        ttl_is_default: Some(ttl_seconds.is_none()),
-        purpose: Some("jobs".to_owned()),
-        ..TQueueSpec::default()
-    }
-}
 
 fn start_on_day(data: &TempDir, day: u32) -> Broker {
     let before = format!("export LD_PRELOAD={FAKETIME} FAKETIME=+{day}d FAKETIME_DONT_FAKE_MONOTONIC=1");
@@ -33,19 +21,66 @@ fn unfinished_jobs_are_kept_and_finished_ones_expire() {
 
 #[test]
 fn a_queue_of_jobs_keeps_everything_for_its_first_worker() {
-    check_first_worker_gets_expired_job(&Broker::start());
+    let broker = Broker::start();
+    broker.admin().declare_queue(jobs_spec(Some(1))).unwrap();
+    run(&broker, "add_subscriber q audit").text();
+    check_first_worker_gets_expired_job(&broker);
 }
 
 #[test]
 fn a_queue_that_an_operator_has_created_keeps_jobs_for_their_first_worker() {
     let broker = Broker::start();
     run(&broker, "create q --partitions 1 --ttl 1s").text();
+    broker.admin().declare_queue(jobs_spec(None)).unwrap();
     check_first_worker_gets_expired_job(&broker);
 }
 
-fn check_first_worker_gets_expired_job(broker: &Broker) {
+#[test]
+fn an_operator_can_free_a_queue_whose_jobs_go_to_another_subscriber() {
+    let broker = Broker::start();
     broker.admin().declare_queue(jobs_spec(Some(1))).unwrap();
-    run(broker, "add_subscriber q audit").text();
+    run(&broker, "add_subscriber q hook").text();
+    enqueue(&broker, "mail", "old");
+    pass_ttl(&broker);
+    assert!(run(&broker, "status q").text().contains("hqueue alter q --ttl 1s"));
+    run(&broker, "alter q --ttl 1s --yes").text();
+    wait("the job has expired", PATIENCE, || broker.scan("q", 0).is_empty());
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_queue_without_a_ttl_keeps_everything_only_for_its_first_subscriber() {
+    let data = tempfile::tempdir().unwrap();
+    let mut broker = start_on_day(&data, 0);
+    for queue in ["q", "left"] {
+        run(&broker, &format!("create {queue} --partitions 1")).text();
+        broker.put(queue, 0, &["early"]);
+    }
+    run(&broker, "add_subscriber left s").text();
+    run(&broker, "delete_subscriber left s --yes").text();
+    broker.stop();
+    let broker = start_on_day(&data, 8);
+    wait("only the second queue is empty", PATIENCE, || ["q", "left"].map(|queue| broker.scan(queue, 0).len()) == [1, 0]);
+    assert_eq!(named_holders(&broker), [None]);
+    run(&broker, "add_subscriber q s").text();
+    assert_eq!(broker.subscription("q", "s").lag(), 1);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn finished_jobs_that_a_start_only_hides_keep_their_subscriber_from_being_deleted() {
+    let data = tempfile::tempdir().unwrap();
+    let mut broker = start_on_day(&data, 0);
+    broker.admin().declare_queue(jobs_spec(None)).unwrap();
+    enqueue(&broker, "mail", "finished");
+    run(&broker, "add_subscriber q tasks --from latest").text();
+    broker.stop();
+    let broker = start_on_day(&data, 8);
+    wait("the job is hidden", PATIENCE, || broker.scan("q", 0).is_empty());
+    run(&broker, "delete_subscriber q tasks --yes").refused(1, &["--rerun-finished"]);
+}
+
+fn check_first_worker_gets_expired_job(broker: &Broker) {
     let job = enqueue(broker, "mail", "early");
     pass_ttl(broker);
     assert_eq!((broker.scan("q", 0).len(), named_holders(broker)), (1, vec![None]));

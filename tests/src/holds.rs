@@ -2,10 +2,25 @@
 
 #![expect(clippy::missing_panics_doc, reason = "these are assertions")]
 
+use hqueue_protocol::generated::TQueueSpec;
+
 use crate::deferred::run;
 use crate::job_changes::{enqueue, reach};
 use crate::webhook::{Receiver, status};
 use crate::{Broker, PATIENCE, wait};
+
+/// What the code of a task layer says about `q`.
+#[must_use]
+pub fn jobs_spec(ttl_seconds: Option<i64>) -> TQueueSpec {
+    TQueueSpec {
+        name: Some("q".into()),
+        partitions: Some(1),
+        ttl_seconds: ttl_seconds.or(Some(604_800)),
+        ttl_is_default: Some(ttl_seconds.is_none()),
+        purpose: Some("jobs".to_owned()),
+        ..TQueueSpec::default()
+    }
+}
 
 /// Returns once everything that was put so far is older than a TTL of one second.
 pub fn pass_ttl(broker: &Broker) {

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use hqueue_metadata::{GiveUpAfter, QueueRecord, SubscriptionConfig};
+use hqueue_metadata::{GiveUpAfter, Origin, QueueRecord, SubscriptionConfig};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::holds::Holds;
 use hqueue_storage::store::QueueStore;
@@ -30,11 +30,34 @@ pub fn always_holds(subscriber: &str, options: &SubscriptionConfig) -> bool {
     WORKER_SUBSCRIBERS.contains(&subscriber) || options.give_up_after() != GiveUpAfter::Never
 }
 
+/// For whom a queue keeps all its messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Awaited {
+    #[default]
+    Nobody,
+    AnySubscriber,
+    /// One of [`WORKER_SUBSCRIBERS`].
+    Workers,
+}
+
+impl Awaited {
+    fn of(record: &QueueRecord) -> Self {
+        // Setting a TTL is how an operator frees a queue whose jobs go to a subscriber of another name.
+        if record.is_created_for_jobs() && record.origins.ttl != Some(Origin::Operator) {
+            Self::Workers
+        } else if record.is_for_jobs() || (record.is_held_by_everybody() && record.no_former_subscribers) {
+            Self::AnySubscriber
+        } else {
+            Self::Nobody
+        }
+    }
+}
+
 /// The settings of a queue that decide what is kept.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeepRules {
     everybody_holds: bool,
-    is_for_jobs: bool,
+    awaited: Awaited,
     keeps_unread: bool,
 }
 
@@ -42,14 +65,14 @@ impl KeepRules {
     pub fn of(record: &QueueRecord) -> Self {
         Self {
             everybody_holds: record.is_held_by_everybody(),
-            is_for_jobs: record.is_for_jobs(),
+            awaited: Awaited::of(record),
             keeps_unread: record.retention.keep_unread,
         }
     }
 
     /// Whether the queue can hold messages even if no subscriber [always holds](always_holds).
-    pub const fn holds_anyway(self, has_subscribers: bool) -> bool {
-        self.everybody_holds || self.is_for_jobs || (self.keeps_unread && !has_subscribers)
+    pub fn holds_anyway(self, has_subscribers: bool) -> bool {
+        self.everybody_holds || self.awaited != Awaited::Nobody || (self.keeps_unread && !has_subscribers)
     }
 }
 
@@ -119,8 +142,12 @@ struct Kept {
 impl Roll {
     /// Whether a partition's messages wait for a subscriber that does not read it yet.
     fn keeps_everything(&self, of: &Partition) -> bool {
-        let has_workers = || WORKER_SUBSCRIBERS.iter().any(|name| of.needs.contains_key(*name));
-        (self.rules.is_for_jobs && !has_workers()) || (self.rules.keeps_unread && of.needs.is_empty())
+        let is_waiting = match self.rules.awaited {
+            Awaited::Nobody => false,
+            Awaited::AnySubscriber => self.names.is_empty(),
+            Awaited::Workers => !WORKER_SUBSCRIBERS.iter().any(|name| of.needs.contains_key(*name)),
+        };
+        is_waiting || (self.rules.keeps_unread && of.needs.is_empty())
     }
 
     fn update(&mut self, name: &Arc<str>, always_holds: Option<bool>) {

@@ -26,7 +26,9 @@ pub async fn problems(queue: &Queue) -> Vec<TProblem> {
             if has_message(queue, partition, MessageId::MIN, expiry).await {
                 let summary =
                     format!("queue {name} keeps messages past its TTL of {ttl}, for a subscriber that does not exist yet");
-                return vec![Kind::PastTtl.of_queue(name, summary)];
+                let detail = Some(format!("; add it, or let them expire with `hqueue alter {name} --ttl {ttl}`"));
+                let can_expire = !record.retention.keep_unread && (queue.subscription_count() > 0 || !record.is_for_jobs());
+                return vec![TProblem { detail: detail.filter(|_| can_expire), ..Kind::PastTtl.of_queue(name, summary) }];
             }
             continue;
         }
