@@ -206,9 +206,8 @@ impl<'a> Subscriber<'a> {
         let members = self.registrations.members(&mut self.faults);
         self.watched.end();
         let retained = record.retained_topics.take();
-        let subscription = self.subscription_for(&record);
-        if let Some((created, has_first_match)) = origin {
-            subscription.reporter().calls.set_created(created);
+        let subscription = self.subscription_for(&record, origin.map(|(created, _)| created));
+        if let Some((_, has_first_match)) = origin {
             subscription.reporter().has_first_match.store(has_first_match, Relaxed);
         }
         subscription.reporter().stored_notice.set(notice);
@@ -445,13 +444,17 @@ impl<'a> Subscriber<'a> {
     }
 
     /// Creates the subscription, or applies the record's options to the running one.
-    fn subscription_for(&self, record: &SubscriberRecord) -> Arc<Subscription> {
+    fn subscription_for(&self, record: &SubscriberRecord, created: Option<i64>) -> Arc<Subscription> {
         let queue = &self.queue;
         let name = &*self.name;
         let broker = &self.parent.subscriptions;
         let filter = || queue.filter(record.topics.clone(), record.options.filter.clone());
         let create = |_| Arc::new(Subscription::new(broker, parts_of(queue), name, record.clone(), filter()));
         let subscription = queue.subscription(name).unwrap_or_else(create);
+        // Its workers may already be running. They must know this before they get `give-up-after`, which counts from it.
+        if let Some(created) = created {
+            subscription.reporter().calls.set_created(created);
+        }
         if subscription.set_options(&record.options) && self.is_configured {
             tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured");
         }

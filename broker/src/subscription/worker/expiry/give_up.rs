@@ -59,9 +59,10 @@ pub fn note_replay(context: &WorkerContext, state: &mut WorkerState, position: M
 
 fn age_limit(context: &WorkerContext, state: &WorkerState) -> Option<AgeLimit> {
     let replayed = state.checkpoint.past().replayed;
+    // A new subscriber gets its creation time before its options, so they are read in the opposite order.
+    let option = context.options().give_up_after();
     let created = context.reporter.calls.created();
-    AgeLimit::new(context.options().give_up_after(), context.retention.ttl_ms(), replayed, created)
-        .filter(|_| context.can_dead_letter())
+    AgeLimit::new(option, context.retention.ttl_ms(), replayed, created).filter(|_| context.can_dead_letter())
 }
 
 /// No unfinished message is older than `oldest`.
