@@ -112,7 +112,7 @@ impl Writer {
         Ok((outcomes, changes))
     }
 
-    /// Returns the space that the journal has taken from the reserve.
+    /// Compacts the journal, so that the reserve gets back the space that it has lent.
     fn rewrite_from_reserve(&mut self, emergency: &Emergency) {
         if self.compacted_len == self.journal.byte_len() {
             return;

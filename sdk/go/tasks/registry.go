@@ -154,7 +154,7 @@ func (r *Registry) logger() *slog.Logger {
 	return logger.With("queue", r.queue)
 }
 
-// withQueue declares the queue if the code has settings for it, or if the call finds it missing.
+// withQueue declares the queue before the first call, and again if a call finds it missing.
 func withQueue[T any](ctx context.Context, r *Registry, client *hqueue.Client, call func(*hqueue.Queue) (T, error)) (T, error) {
 	if err := r.declareOnce(ctx, client); err != nil {
 		var none T
