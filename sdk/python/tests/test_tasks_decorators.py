@@ -129,13 +129,17 @@ def test_names_change_neither_the_stored_job_nor_its_text():
     assert arguments.round_trip([ID], {}) == ([], {"order": ID})
 
 
-def test_decorators_that_disagree_cause_one_warning(caplog):
-    task = Tasks("q").task(decorated(f"kwargs.get('tenant')\nreturn {CALL}", decorated("return args")))
-    task.call(tenant="acme")
+@pytest.mark.parametrize(("args", "kwargs"), [(["acme"], {}), ([], {"tenant": "acme"}), (["acme"], {"days": 2}), (["acme", 2], {})])
+def test_decorators_that_disagree_see_what_they_would_in_an_ordinary_call(caplog, args, kwargs):
+    function = decorated(f"return kwargs.get('tenant', 'public'), {CALL}", decorated(f"return args, kwargs, {CALL}"))
+    assert Tasks("q").task(function).call(*args, **kwargs) == function(*args, **kwargs)
     assert not caplog.messages
-    assert task.call("acme") == task.call("acme") == ("acme",)
-    [warning] = caplog.messages
-    assert "looks for 'tenant' in kwargs" in warning
+
+
+def test_a_call_that_fills_star_args_arrives_as_an_ordinary_call(caplog):
+    function = decorated(f"return kwargs.get('tenant', 'public'), {CALL}", lambda tenant, *rest: (tenant, rest))
+    assert Tasks("q").task(function).call("acme", 1) == function("acme", 1)
+    assert not caplog.messages
 
 
 def test_a_job_that_was_stored_by_name_reaches_any_decorator_by_name():

@@ -26,8 +26,7 @@ A decorator below `@tasks.task` can add, read or replace arguments. How it gets 
 2. If they also read, add or remove keywords, they get the same, unless the call does not fit the function. Then they get it as it was
    enqueued. `enqueue` checks the call against the outer decorator.
 3. If any of them does something else with `args`, such as reading it or passing it to a helper, they all get the call as it was enqueued.
-   That applies to tenacity, backoff, wrapt and `sentry_sdk.trace`. `enqueue` checks the call against the outer decorator, and the worker
-   warns if another decorator seems to miss a keyword.
+   That applies to tenacity, backoff, wrapt and `sentry_sdk.trace`. `enqueue` checks the call against the outer decorator.
 
 Annotations do not convert the strings that are passed to a decorated task by position.
 

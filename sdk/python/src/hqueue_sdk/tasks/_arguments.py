@@ -21,9 +21,8 @@ from typing import Any, NamedTuple
 
 from .._errors import Reject
 from .._message import Data
-from .._threads import logger
 from . import _annotations, _values
-from ._forwarding import Forwarding, forwarding, keywords_sought
+from ._forwarding import Forwarding, forwarding
 
 Headers = Mapping[str, Data] | None
 Call = tuple[list[Any], dict[str, Any]]
@@ -74,7 +73,6 @@ class Arguments:
         self._names = _positional_names(self._declared)
         self._wrapper = _wrapper_signature(function, skips_first)
         self._forwarding = Forwarding.EVERYTHING
-        self._sought = keywords_sought(function)
         if self._wrapper is not None:
             self._forwarding = forwarding(function)
             own = _positional_names(self._wrapper)
@@ -131,20 +129,12 @@ class Arguments:
         # A decorator may shift or replace positional arguments, so annotations apply only to the keywords.
         self._apply_annotations(named)
         if rest or self._forwarding is Forwarding.UNKNOWN:
-            self._warn_if_sought(leading)
             return [*leading.values(), *rest], named
         return self._by_signature(leading | named)
 
     def round_trip(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Call:
         """Returns the arguments as a worker would get them."""
         return self.decode(*self.encode(args, kwargs))
-
-    def _warn_if_sought(self, positional: Mapping[str, object]) -> None:
-        """One decorator may need positions and another names. The second would silently use its default."""
-        for name in self._sought.intersection(positional):
-            self._sought.discard(name)
-            text = "a decorator of task %s looks for %r in kwargs, but gets it by position: enqueue it by keyword"
-            logger.warning(text, self._task, name)
 
     def _find_layout(self, count: int, *keywords: str) -> _Layout:
         if self._forwarding is Forwarding.EVERYTHING:

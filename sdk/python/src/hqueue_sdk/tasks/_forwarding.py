@@ -61,16 +61,6 @@ def forwarding(function: Callable[..., Any]) -> Forwarding:
     return result
 
 
-def keywords_sought(function: Callable[..., Any]) -> set[object]:
-    """Returns the constants of the decorators that look at keywords only. They include each name that is read as in `kwargs["tenant"]`."""
-    constants: set[object] = set()
-    while hasattr(function, "__wrapped__"):
-        if type(function) is FunctionType and _of_wrapper(function) is Forwarding.POSITIONS:
-            constants.update(function.__code__.co_consts)
-        function = function.__wrapped__
-    return constants
-
-
 def _of_wrapper(wrapper: FunctionType) -> Forwarding:
     """Checks that every use of `*args` is in a call of the wrapped function that also passes `**kwargs`."""
     code = wrapper.__code__
