@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import hqueue_sdk
 import pytest
 from application import Launch
-from service import HOUR, Serve
+from service import HOUR, Serve, Service
 from support import Broker, Own, wait
 
 
@@ -148,10 +148,24 @@ def test_tasks_need_only_the_grant_for_their_side(tmp_path: Path, own: Own, serv
     assert web.call(f"status {job_id}")[0] == "queued"
     web.send(["work 1"])
     web.wait_for("fatal", "FORBIDDEN")
-    worker = serve(broker.url, f"report,every={HOUR}", HQUEUE_TLS_CA=ca, HQUEUE_TOKEN=consume).work()
+    worker = serve(broker.url, "report", HQUEUE_TLS_CA=ca, HQUEUE_TOKEN=consume).work()
     worker.wait_for("done", "a")
-    wait("the warning", lambda: worker.logged("produce:q"))
     assert worker.finish().logged("ERROR") == []
+
+
+def test_a_worker_that_may_not_declare_its_schedule_ends(secured: SimpleNamespace, serve: Serve) -> None:
+    def start_worker() -> Service:
+        worker = serve(secured.url, f"report,every={HOUR}", HQUEUE_TLS_CA=secured.ca, HQUEUE_TOKEN=secured.token)
+        worker.send(["work 1"])
+        return worker
+
+    running = start_worker()
+    wait("the schedule", lambda: secured.broker.rows("delayed", "list", "q", *secured.admin))
+    secured.broker.kill()
+    auth("set", secured.directory, "shop", "--grant", "consume:q")
+    secured.broker.start()
+    running.wait_for("fatal", "FORBIDDEN")
+    start_worker().wait_for("fatal", "FORBIDDEN")
 
 
 def test_rotating_a_token_fails_no_enqueue(secured: SimpleNamespace, serve: Serve, tmp_path: Path) -> None:

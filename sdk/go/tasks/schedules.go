@@ -36,9 +36,8 @@ type scheduler struct {
 	registry *Registry
 	queue    *hqueue.Queue
 	// declared holds the tasks whose schedules it has stored at least once.
-	declared    map[string]bool
-	compared    map[string]comparison
-	isForbidden bool
+	declared map[string]bool
+	compared map[string]comparison
 }
 
 // maintainSchedules declares the schedules, and restores missing ones at intervals and after each attach, since the queue may be new.
@@ -51,8 +50,12 @@ func (r *Registry) maintainSchedules(ctx context.Context, queue *hqueue.Queue, a
 		return err
 	}
 	r.reportStale(ctx, queue, r.currentHandlers())
-	for !s.isForbidden && s.wait(ctx, attached) {
-		if err := s.declareAll(ctx); err != nil {
+	for s.wait(ctx, attached) {
+		err := s.declareAll(ctx)
+		if hqueue.CodeOf(err) == hqueue.CodeForbidden {
+			return err
+		}
+		if err != nil {
 			r.logger().Warn("hqueue: cannot declare the schedules again", "error", err)
 		}
 	}
@@ -94,14 +97,10 @@ func (s *scheduler) declareAll(ctx context.Context) error {
 	var failures []error
 	for _, name := range s.registry.scheduledTasks() {
 		err := s.registry.untilAnswered(ctx, func() error { return s.declare(ctx, *s.registry.handlerOf(name).schedule) })
-		switch {
-		case errors.Is(err, hqueue.ErrClosed):
+		if errors.Is(err, hqueue.ErrClosed) {
 			return nil
-		case hqueue.CodeOf(err) == hqueue.CodeForbidden:
-			s.isForbidden = true
-			s.registry.logger().Warn("hqueue: the worker runs without declaring its schedules, because that needs the grant produce:" + s.registry.queue)
-			return nil
-		case err != nil:
+		}
+		if err != nil {
 			failures = append(failures, fmt.Errorf("the schedule of task %s: %w", name, err))
 		}
 	}

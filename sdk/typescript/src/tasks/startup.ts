@@ -26,7 +26,6 @@ export class Startup {
   readonly #declared = new Set<string>();
   /** For each schedule, its handle when it was last compared, and its stored rule if that differed from the code. */
   readonly #compared = new Map<string, { handle: string | undefined; difference: string }>();
-  #isForbidden = false;
   #isCheckDue = false;
   #wake: (() => void) | undefined;
 
@@ -61,7 +60,7 @@ export class Startup {
     this.#wake?.();
   }
 
-  /** With `onFailure`, a schedule that the broker refuses does not hold up the others. */
+  /** With `onFailure`, a schedule that the broker refuses does not hold up the others, unless the grant is missing. */
   async declareSchedules(definitions: ReadonlyMap<string, Definition>, onFailure?: (error: unknown) => void): Promise<void> {
     this.#isCheckDue = false;
     for (const [name, { schedule }] of definitions) {
@@ -70,7 +69,9 @@ export class Startup {
         await this.#declare(name, schedule);
       } catch (error) {
         if (this.#signal.aborted || hasCode(error, "CLOSED")) throw error;
-        if (hasCode(error, "FORBIDDEN")) return this.#noteForbidden(definitions);
+        if (error instanceof HQueueError && error.code === "FORBIDDEN") {
+          throw new HQueueError(error.code, `the schedule of task ${name}: ${error.message}`);
+        }
         if (!onFailure) throw error;
         onFailure(error);
       }
@@ -79,7 +80,7 @@ export class Startup {
 
   /** Declares the missing schedules after each attach and at intervals, until the worker is stopped or lacks the grant. */
   async restoreSchedules(definitions: ReadonlyMap<string, Definition>): Promise<void> {
-    while (!this.#isForbidden) {
+    for (;;) {
       if (!this.#isCheckDue) await this.#untilCheckIsDue();
       await this.declareSchedules(definitions, (error) => {
         this.#log.write("warn", `cannot declare the schedules of queue ${this.#queue.name} again: ${describe(error)}`);
@@ -124,13 +125,6 @@ export class Startup {
       this.#log.write("warn", `${problem}. If this version should apply, restart one of its workers`);
     }
     this.#compared.set(name, { handle, difference });
-  }
-
-  #noteForbidden(definitions: ReadonlyMap<string, Definition>): void {
-    this.#isForbidden = true;
-    const names = [...definitions.keys()].filter((name) => definitions.get(name)?.schedule).join(", ");
-    const grant = `produce:${this.#queue.name}`;
-    this.#log.write("warn", `the worker runs without declaring its schedules (${names}), because that needs the grant ${grant}`);
   }
 
   /** Deletes nothing, because a newer version of the code may be running beside this one. */

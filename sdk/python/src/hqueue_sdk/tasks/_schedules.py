@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Container, Iterator
 
 from .. import _decode, _encode, _fields, _named
-from .._errors import Error, ErrorCode, has_code
+from .._errors import BrokerError, Error, ErrorCode, has_code
 from .._runtime import block_on
 from .._threads import logger
 from ._request import Request
@@ -38,7 +38,6 @@ class Declarations:
         self._compared: dict[str, str | None] = {}
         """The handle of each schedule when it was last compared. Every declaration and occurrence changes that."""
         self._differences: dict[str, str] = {}
-        self._is_denied = False
 
     def declare(self) -> None:
         for request in self._schedules.copy().values():
@@ -50,6 +49,8 @@ class Declarations:
             try:
                 self._put(self._sender.put_once, request)
             except Error as error:
+                if has_code(error, ErrorCode.FORBIDDEN):
+                    raise
                 logger.warning("cannot declare the schedule of task %r again: %s", request.task, error)
         self._report()
 
@@ -59,7 +60,7 @@ class Declarations:
             self._unreported = {}
 
     def restore_seconds(self) -> float | None:
-        return _RESTORE_SECONDS if self._schedules and not self._is_denied else None
+        return _RESTORE_SECONDS if self._schedules else None
 
     def _put(self, put: Put, request: Request) -> None:
         """Only the first declaration replaces a stored schedule, so that two versions of the code do not keep overwriting each other."""
@@ -72,14 +73,9 @@ class Declarations:
         try:
             receipt = self._worker.retrying(self._sender, functools.partial(put, request))
         except Error as error:
-            if not has_code(error, ErrorCode.FORBIDDEN):
-                raise
-            if not self._is_denied:
-                text = "the worker runs without declaring its schedules (%s), because that needs the grant produce:%s"
-                logger.warning(text, ", ".join(self._schedules), self._sender.name)
-            self._is_denied = True
-            return
-        self._is_denied = False
+            if has_code(error, ErrorCode.FORBIDDEN):
+                raise BrokerError(f"the schedule of task {request.task!r}: {error}", ErrorCode.FORBIDDEN) from None
+            raise
         if not is_repeated:
             self._unreported[name] = digest
         if is_repeated and not receipt.duplicate:

@@ -63,10 +63,9 @@ class TaskGrantsTest {
         }
         assertEquals(List.of(), log.linesWith("WARN").stream().filter(line -> line.contains("granted")).collect(Collectors.toList()));
         JobOptions daily = new JobOptions().setCron("@daily");
-        back.worker().handle(handled, argument -> ran.add(argument.to)).schedule(handled, Mail.to("daily"), daily).start();
-        enqueued.enqueue(Mail.to("b"));
-        await(() -> ran.contains("b"));
-        assertEquals(1, log.linesWith("without the grant produce:granted").size());
+        Worker scheduled = back.worker().handle(handled, argument -> ran.add(argument.to)).schedule(handled, Mail.to("daily"), daily);
+        failure(Code.FORBIDDEN, scheduled::run);
+        assertEquals(1, log.linesWith("needs the grant produce:granted").size());
         failure(Code.FORBIDDEN, web.worker()::run);
       }
     }

@@ -3,7 +3,6 @@ package com.etao.hadoop.hbase.queue.tasks;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
-import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
 import com.etao.hadoop.hbase.queue.PutResult;
 import com.etao.hadoop.hbase.queue.Schedule;
@@ -43,7 +42,6 @@ final class Schedules {
   private boolean hasMoreObsolete;
   private Schedule lastListed;
   private int listed;
-  private boolean isDenied;
 
   Schedules(Tasks tasks, Handlers handlers) {
     this.tasks = tasks;
@@ -63,38 +61,23 @@ final class Schedules {
     return jobs.isEmpty();
   }
 
-  /** Whether the last attempt to declare them lacked the grant. */
-  boolean isDenied() {
-    return isDenied;
-  }
-
   void declare() throws HQueueException {
-    try {
-      while (!undeclared.isEmpty()) {
-        Job job = undeclared.getFirst();
-        tasks.queue.creatingIfMissing(patienceMs -> tasks.queue.open().put(job.getMessage(), job.options.toPutOptions()));
-        undeclared.removeFirst();
-      }
-    } catch (HQueueException error) {
-      noteDenialOrThrow(error);
-      undeclared.clear();
+    while (!undeclared.isEmpty()) {
+      Job job = undeclared.getFirst();
+      tasks.queue.creatingIfMissing(patienceMs -> tasks.queue.open().put(job.getMessage(), job.options.toPutOptions()));
+      undeclared.removeFirst();
     }
   }
 
   /** Declares the missing ones. It keeps the stored ones, so that two versions of the code do not overwrite each other. */
   void restore() throws HQueueException {
-    try {
-      for (Job job : jobs) {
-        PutResult result = tasks.queue.open().put(job.getMessage(), job.options.toPutOptions().setIfPending(IfPending.KEEP));
-        if (!result.isDuplicate()) {
-          WorkerLog.warn("the worker of " + tasks.queue.name + " has restored the missing schedule of task " + job.getTask());
-        } else if (!Objects.equals(result.getHandle(), compared.get(job.getTask()))) {
-          compare(job, result.getHandle());
-        }
+    for (Job job : jobs) {
+      PutResult result = tasks.queue.open().put(job.getMessage(), job.options.toPutOptions().setIfPending(IfPending.KEEP));
+      if (!result.isDuplicate()) {
+        WorkerLog.warn("the worker of " + tasks.queue.name + " has restored the missing schedule of task " + job.getTask());
+      } else if (!Objects.equals(result.getHandle(), compared.get(job.getTask()))) {
+        compare(job, result.getHandle());
       }
-      isDenied = false;
-    } catch (HQueueException error) {
-      noteDenialOrThrow(error);
     }
   }
 
@@ -114,16 +97,6 @@ final class Schedules {
     }
     compared.put(task, handle);
     differences.put(task, stored);
-  }
-
-  private void noteDenialOrThrow(HQueueException error) throws HQueueException {
-    if (error.getCode() != Code.FORBIDDEN) {
-      throw error;
-    } else if (!isDenied) {
-      isDenied = true;
-      WorkerLog.warn("the worker cannot declare the schedules of " + scheduled + " without the grant produce:" + tasks.queue.name
-          + ", and leaves the stored ones as they are");
-    }
   }
 
   /** It deletes none, because two versions of the code run side by side during a deployment. */

@@ -78,14 +78,14 @@ final class Startup {
       if (!isStopping()) {
         failure = error;
         WorkerLog.error("the worker of " + queue.name + " has stopped: " + error);
-        stop("it could not start");
+        stop("it has failed");
       }
     } finally {
       tried.countDown();
     }
   }
 
-  /** An invalid schedule stops the worker before it takes a job. A schedule that cannot be stored just now does not hold up the jobs. */
+  /** An invalid or forbidden schedule stops the worker before it takes a job. One that cannot be stored just now does not hold up the jobs. */
   private void attach() throws HQueueException {
     try {
       schedules.declare();
@@ -112,12 +112,12 @@ final class Startup {
   }
 
   /** Each lost connection leaves a new last error, which shows a reconnection between two polls, as the state would not. */
-  private void keepSchedules() throws InterruptedException {
+  private void keepSchedules() throws HQueueException, InterruptedException {
     HQueueException seen = null;
     long restoredAtNanos = System.nanoTime();
     while (!schedules.isEmpty() && !isStopping()) {
       HQueueException latest = subscriber.getLastError();
-      boolean isDue = !schedules.isDenied() && System.nanoTime() - restoredAtNanos >= RESTORE_NANOS;
+      boolean isDue = System.nanoTime() - restoredAtNanos >= RESTORE_NANOS;
       if ((isDue || latest != seen) && subscriber.getState() == State.ACTIVE) {
         seen = latest;
         restoreSchedules();
@@ -127,10 +127,13 @@ final class Startup {
     }
   }
 
-  private void restoreSchedules() throws InterruptedException {
+  private void restoreSchedules() throws HQueueException, InterruptedException {
     try {
       persist("has yet to declare its schedules again", schedules::restore);
     } catch (HQueueException error) {
+      if (error.getCode() == Code.FORBIDDEN) {
+        throw error;
+      }
       WorkerLog.warn("the worker of " + queue.name + " cannot declare its schedules again: " + error.getMessage());
     }
   }
