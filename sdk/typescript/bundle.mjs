@@ -5,9 +5,9 @@ import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 
-const common = { absWorkingDir: fileURLToPath(new URL(".", import.meta.url)), bundle: true, platform: "node", target: "node20" };
+const common = { absWorkingDir: fileURLToPath(new URL(".", import.meta.url)), bundle: true, platform: "node", target: "node26" };
 
-// An application that is bundled into an ES module has no `require`. From Node 20.16 on, built-in modules do not need it.
+// An application that is bundled into an ES module has no `require`. Built-in modules do not need it.
 const builtins = {
   name: "builtins",
   setup(bundler) {

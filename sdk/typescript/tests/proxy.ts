@@ -30,7 +30,7 @@ export async function startProxy(t: TestContext, target: string): Promise<Proxy>
       socket.on("error", () => undefined).on("close", () => other.destroy());
     }
     let reorders = false;
-    client.on("data", (chunk) => {
+    client.on("data", (chunk: Buffer) => {
       if (chunk.includes("publishMany")) proxy.batches += 1;
       reorders ||= chunk.includes("reorderReplies");
       if (proxy.holds && chunk.includes(proxy.holds)) {

@@ -18,8 +18,7 @@ import { type TaskLink, TASKS } from "./tasks";
  * reports its recent results, so that those jobs do not run again.
  *
  * Handlers run on the application's thread. The SDK keeps its streams and heartbeats in one worker thread, so a handler that blocks the
- * event loop keeps its job. The code of that thread is embedded in the package, so bundlers need no configuration. A bundle in ES module
- * format needs Node.js 20.16 or newer.
+ * event loop keeps its job. The code of that thread is embedded in the package, so bundlers need no configuration.
  */
 export interface Worker {
   /** For health checks. */
