@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { build, type BuildOptions } from "esbuild";
-import { all, Broker, directory, freePort, PACKAGE, until } from "./support";
+import { all, Broker, directory, PACKAGE, reservePort, until } from "./support";
 
 async function compile(name: string, options: BuildOptions = {}): Promise<string> {
   const outfile = options.outfile ?? join(PACKAGE, `tests/build/${name}.mjs`);
@@ -51,7 +51,7 @@ describe("applications", { concurrency: true }, () => {
 
   test("an Express service survives a restart of the broker, and drains on SIGTERM", async (t) => {
     const broker = await Broker.start(t);
-    const port = await freePort();
+    const port = reservePort(t);
     const service = broker.node(await compile("service"), { PORT: String(port) });
     const ask = (path: string, method = "GET") => fetch(`http://127.0.0.1:${port}${path}`, { method, headers: { connection: "close" } });
     const post = async (value: string) => assert.equal((await ask(`/events/${value}`, "POST")).status, 200);

@@ -7,7 +7,7 @@ import { describe, test, type TestContext } from "node:test";
 import pg from "pg";
 import { EXAMPLES, MANUAL, save, saveExamples } from "./manual";
 import { startPostgres } from "./postgres";
-import { all, atEnd, BROKER, Broker, freePort, hqueue, PACKAGE, Program, until } from "./support";
+import { all, atEnd, BROKER, Broker, hqueue, PACKAGE, Program, reservePort, until } from "./support";
 
 const FRAMEWORKS = join(PACKAGE, "tests/frameworks");
 const COMPILER = { strict: true, skipLibCheck: true, module: "nodenext", target: "es2022", types: ["node"] };
@@ -120,7 +120,7 @@ describe("frameworks", { concurrency: 2 }, () => {
     // Without these two settings, Next.js asks a registry for advisories, and writes instructions for coding agents.
     const config = { agentRules: false, experimental: { agentUpgrade: false }, turbopack: { root: FRAMEWORKS } };
     save(project.root, "next.config.js", `export default ${JSON.stringify(config)};`);
-    const port = await freePort();
+    const port = reservePort(t);
     const next = project.start(`${shown("next dev")} --hostname 127.0.0.1 --port ${port}`);
     const worker = project.start(shown("tsx watch worker.ts"));
     const signUp = async (body: string) => {
@@ -146,7 +146,7 @@ describe("frameworks", { concurrency: 2 }, () => {
     const project = new Project(t, broker, ["src/jobs.ts", "src/main.ts"]);
     const compilerOptions = { ...COMPILER, experimentalDecorators: true, emitDecoratorMetadata: true, rootDir: "src", outDir: "dist" };
     save(project.root, "tsconfig.json", JSON.stringify({ compilerOptions }));
-    const nest = project.start(`${shown("nest start --watch")} ${shown("--no-shell")}`, { PORT: String(await freePort()) });
+    const nest = project.start(`${shown("nest start --watch")} ${shown("--no-shell")}`, { PORT: String(reservePort(t)) });
     await nest.prints("wrote a report for ann");
 
     project.edit("src/main.ts", "@Module({ providers: [", SLOW_PROVIDER);

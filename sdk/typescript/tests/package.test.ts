@@ -7,7 +7,7 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { EXAMPLES, FRAMEWORK_EXAMPLES, MANUAL, saveExamples } from "./manual";
-import { all, atEnd, BROKER, Broker, directory, freePort, PACKAGE, run, until } from "./support";
+import { all, atEnd, BROKER, Broker, directory, PACKAGE, reservePort, run, until } from "./support";
 
 async function install(t: TestContext): Promise<string> {
   const project = directory(t);
@@ -66,7 +66,7 @@ test("the package works outside the checkout", async (t) => {
 
   await t.test("the manual's examples of tasks", async () => {
     assert.match(await start("tasks.test.js", { HQUEUE_CONNECT: "not an address" }).succeeds(), /pass 2/);
-    const port = await freePort();
+    const port = reservePort(t);
     const server = start("server.js", { PORT: String(port) });
     const ask = (path: string, method = "GET") => fetch(`http://127.0.0.1:${port}${path}`, { method, headers: { connection: "close" } });
     await until("the health check", async () => (await ask("/health").catch(() => undefined))?.ok);
@@ -89,7 +89,7 @@ test("the package works outside the checkout", async (t) => {
   });
 
   await t.test("the manual's service drains while a request is still open", async (inner) => {
-    const port = await freePort();
+    const port = reservePort(inner);
     const server = start("server.js", { PORT: String(port) });
     const ask = () => fetch(`http://127.0.0.1:${port}/health`, { headers: { connection: "close" } });
     const health = async () => (await ask().catch(() => undefined))?.ok;

@@ -3,7 +3,7 @@
 import { chmodSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { atEnd, directory, freePort, run } from "./support";
+import { atEnd, directory, reservePort, run } from "./support";
 
 const VERSIONS = "/usr/lib/postgresql";
 
@@ -19,7 +19,7 @@ export async function startPostgres(t: TestContext): Promise<string> {
   };
   chmodSync(folder, 0o777);
   await runTool("initdb", "--no-sync", "--auth=trust", "--username=shop", "--encoding=UTF8", "--no-locale");
-  const port = await freePort();
+  const port = reservePort(t);
   await runTool("pg_ctl", "--log=log", `--options=-h 127.0.0.1 -p ${port} -k ''`, "start");
   atEnd(t, () => runTool("pg_ctl", "--mode=immediate", "stop"));
   return `postgres://shop@127.0.0.1:${port}/postgres`;

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Busy, Client, connect, type HQueueError, Reject, Tasks } from "hqueue-sdk";
 import { startProxy } from "./proxy";
-import { all, Broker, directory, freePort, hqueue, Lines, until } from "./support";
+import { all, Broker, directory, hqueue, Lines, reservePort, until } from "./support";
 
 const HOUR_MS = 3_600_000;
 
@@ -29,8 +29,8 @@ test("named puts and schedules are replaced, kept, explained, listed and cancell
   assert.equal(await queue.cancel(schedule), true);
 });
 
-test("invalid arguments are refused without a broker", async () => {
-  const queue = new Client(`127.0.0.1:${await freePort()}`).queue("q");
+test("invalid arguments are refused without a broker", async (t) => {
+  const queue = new Client(`127.0.0.1:${reservePort(t)}`).queue("q");
   for (const options of [{ cron: "* * * * *" }, { delayMs: 1, deliverAt: new Date() }, { deliverAt: new Date(NaN) }]) {
     await assert.rejects(queue.put("t", "", options), TypeError);
   }
@@ -46,8 +46,8 @@ test("invalid arguments are refused without a broker", async () => {
   assert.throws(() => new Client("zk://127.0.0.1:2181"), /ZooKeeper/);
 });
 
-test("a call without a broker ends with its timeout or its signal", async () => {
-  const url = `127.0.0.1:${await freePort()}`;
+test("a call without a broker ends with its timeout or its signal", async (t) => {
+  const url = `127.0.0.1:${reservePort(t)}`;
   const queue = new Client(url).queue("q");
   await assert.rejects(connect(url), { code: "NETWORK" });
   await assert.rejects(
@@ -107,9 +107,9 @@ test("a broker that lacks a method is named as too old", async (t) => {
   );
 });
 
-test("a producer's memory is bounded even if its sends are not awaited", async () => {
+test("a producer's memory is bounded even if its sends are not awaited", async (t) => {
   const logger = new Lines();
-  const producer = new Client({ url: `127.0.0.1:${await freePort()}`, logger }).queue("q").producer({ bufferBytes: 1 << 20 });
+  const producer = new Client({ url: `127.0.0.1:${reservePort(t)}`, logger }).queue("q").producer({ bufferBytes: 1 << 20 });
   const sends = Array.from({ length: 40 }, () => producer.send("t", Buffer.alloc(1 << 20)));
   await assert.rejects(sends[39], { code: "BUFFER_FULL" });
   await assert.rejects(producer.close({ timeoutMs: 0 }), { code: "TIMEOUT" });
@@ -120,8 +120,8 @@ test("a producer's memory is bounded even if its sends are not awaited", async (
   );
 });
 
-test("a producer gives up after its retry time", async () => {
-  const producer = new Client({ url: `127.0.0.1:${await freePort()}`, logger: new Lines() }).queue("q").producer({ retryForMs: 200 });
+test("a producer gives up after its retry time", async (t) => {
+  const producer = new Client({ url: `127.0.0.1:${reservePort(t)}`, logger: new Lines() }).queue("q").producer({ retryForMs: 200 });
   const { receipt } = await producer.send("t", "");
   await assert.rejects(producer.close(), { code: "NETWORK" });
   await assert.rejects(receipt, { maybeStored: false });
@@ -246,8 +246,8 @@ test("closing a client is bounded by its timeout, or by the options of the call"
   }
 });
 
-test("an option that a call does not have is refused", async () => {
-  const client = new Client(`127.0.0.1:${await freePort()}`);
+test("an option that a call does not have is refused", async (t) => {
+  const client = new Client(`127.0.0.1:${reservePort(t)}`);
   const queue = client.queue("q");
   const job = new Tasks("q", { client }).task("job", () => undefined);
   const cases: [(options: never) => unknown, unknown, RegExp][] = [

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn, type SpawnOptions } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { type AddressInfo, createServer } from "node:net";
+import { BoundSocket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
@@ -71,12 +71,11 @@ export function hqueue(...args: string[]): Promise<string> {
   return run(BROKER, args);
 }
 
-export async function freePort(): Promise<number> {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  await promisify(server.close).call(server);
-  return port;
+/** Until the test ends, the kernel gives this port to no other process. It refuses connections unless a server listens on it. */
+export function reservePort(t: TestContext): number {
+  const reservation = new BoundSocket({ host: "127.0.0.1" });
+  atEnd(t, () => reservation.close());
+  return reservation.address().port;
 }
 
 export class Lines implements Logger {
@@ -133,12 +132,13 @@ export class Program {
 }
 
 export class Broker {
-  url = "127.0.0.1:0";
+  readonly url: string;
   program!: Program;
   readonly #t: TestContext;
   readonly #flags: string[];
 
   private constructor(t: TestContext, flags: string[]) {
+    this.url = `127.0.0.1:${reservePort(t)}`;
     this.#t = t;
     this.#flags = ["--data", join(directory(t), "data"), "--http", "127.0.0.1:0", ...flags];
   }
@@ -154,7 +154,7 @@ export class Broker {
     await this.program?.kill();
     const program = new Program(this.#t, BROKER, ["standalone", "--listen", this.url, ...this.#flags]);
     this.program = program;
-    this.url = await until("the broker", () => /serving on (127\.0\.0\.1:\d+)\D/.exec(program.errors + program.output)?.[1]);
+    await until("the broker", () => (program.errors + program.output).includes(`serving on ${this.url}`));
   }
 
   run(...args: string[]): Promise<string> {

@@ -1,7 +1,9 @@
 // The test broker, and where it looks for the binary.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { createConnection } from "node:net";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { connect } from "hqueue-sdk";
@@ -46,6 +48,19 @@ test("a killed broker comes back with its address and data", async (t) => {
   await assert.rejects(broker.run("create", "orders"), /exists/);
   await broker.close();
   assert.ok(!existsSync(broker.directory));
+});
+
+test("a killed broker keeps its port and refuses connections", { skip: process.platform !== "linux" }, async (t) => {
+  const broker = await Broker.start({ binary: BROKER });
+  t.after(() => broker.close());
+  const { port } = new URL(broker.url);
+  // Every TCP socket of Node.js has SO_REUSEADDR, and so could share the port.
+  const bind = `import socket; socket.socket().bind(("127.0.0.1", ${port}))`;
+  await broker.kill();
+  await assert.rejects(run("python3", ["-c", bind]), /Address already in use/);
+  await assert.rejects(once(createConnection(Number(port), "127.0.0.1"), "connect"), { code: "ECONNREFUSED" });
+  await broker.restart();
+  await (await connect(broker.url)).close();
 });
 
 test("a failed start reports the broker's output", async () => {

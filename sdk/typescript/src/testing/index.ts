@@ -7,6 +7,7 @@
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { BoundSocket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -30,6 +31,15 @@ function isRunning(child: ChildProcess): boolean {
   return child.exitCode === null && child.signalCode === null;
 }
 
+/**
+ * A bound socket that does not listen keeps the kernel from giving the port to another process while the broker is down.
+ * Only Linux lets the broker share it. The class is new in Node.js 26.4, and other runtimes may lack it.
+ */
+function reservePort(): BoundSocket | undefined {
+  if (process.platform !== "linux" || BoundSocket === undefined) return undefined;
+  return new BoundSocket({ host: "127.0.0.1" });
+}
+
 /** A broker process for tests, on a free port and with a temporary data directory. */
 export class Broker {
   /** Holds `data` and `log`. */
@@ -38,13 +48,16 @@ export class Broker {
   readonly #flags: readonly string[];
   // The settings of a real cluster must not reach this broker or its commands.
   readonly #environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("HQUEUE_")));
-  #address = "127.0.0.1:0";
+  #reservation: BoundSocket | undefined;
+  #address: string;
   #child: ChildProcess | undefined;
 
   private constructor(options: BrokerOptions) {
     this.#binary = findBinary(options.binary);
     this.#flags = options.flags ?? [];
     this.directory = mkdtempSync(join(tmpdir(), "hqueue-"));
+    this.#reservation = reservePort();
+    this.#address = `127.0.0.1:${this.#reservation?.address().port ?? 0}`;
   }
 
   /** Starts an empty broker, and waits until it accepts clients. */
@@ -104,6 +117,8 @@ export class Broker {
   /** Kills the broker and deletes its data. */
   async close(): Promise<void> {
     await this.kill();
+    this.#reservation?.close();
+    this.#reservation = undefined;
     rmSync(this.directory, { recursive: true, force: true });
   }
 
