@@ -3,8 +3,8 @@ package com.etao.hadoop.hbase.queue;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import java.io.File;
-import java.net.InetAddress;
-import java.net.ServerSocket;
+import java.net.InetSocketAddress;
+import java.net.Socket;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
@@ -17,13 +17,15 @@ final class Postgres implements AutoCloseable {
   private final String programs = Collections.max(List.of(new File("/usr/lib/postgresql").listFiles())) + "/bin/";
   /** Not in TMPDIR, which the server's user may be unable to enter. */
   private final String directory = run("mktemp", "-d", "/tmp/hqueue-postgres-XXXXXX");
+  /** It is bound without listening, so that the kernel gives the port to no other process. */
+  private final Socket reservation = new Socket();
   private final int port;
 
   Postgres() throws Exception {
     run(programs + "initdb", "-D", directory, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync");
-    try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-      port = free.getLocalPort();
-    }
+    reservation.setReuseAddress(true);
+    reservation.bind(new InetSocketAddress("127.0.0.1", 0));
+    port = reservation.getLocalPort();
     run(programs + "pg_ctl", "start", "-D", directory, "-l", directory + "/log", "-o", "-F -h 127.0.0.1 -p " + port + " -k " + directory);
   }
 
@@ -50,6 +52,7 @@ final class Postgres implements AutoCloseable {
   @Override
   public void close() throws Exception {
     run(programs + "pg_ctl", "stop", "-D", directory, "-m", "immediate");
+    reservation.close();
     run("rm", "-r", directory);
   }
 }

@@ -6,6 +6,8 @@ import com.etao.hadoop.hbase.queue.HQueue;
 import com.etao.hadoop.hbase.queue.Queue;
 import java.io.File;
 import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -35,6 +37,7 @@ public final class TestBroker implements BeforeAllCallback, BeforeEachCallback, 
   private final List<Queue> queues = new CopyOnWriteArrayList<>();
   private Path directory;
   private Process process;
+  private Socket reservation;
   private String address;
   private ExtensionContext owner;
 
@@ -85,6 +88,9 @@ public final class TestBroker implements BeforeAllCallback, BeforeEachCallback, 
       return;
     }
     directory = directory == null ? Files.createTempDirectory("hqueue-") : directory;
+    if (address == null && System.getProperty("os.name").equals("Linux")) {
+      reservePort();
+    }
     Path log = directory.resolve("log");
     List<String> arguments = new ArrayList<>(Arrays.asList("standalone", "--data", getDataDirectory().toString(),
         "--listen", address == null ? "127.0.0.1:0" : address, "--http", "127.0.0.1:0"));
@@ -136,6 +142,10 @@ public final class TestBroker implements BeforeAllCallback, BeforeEachCallback, 
         }
         directory = null;
       }
+      if (reservation != null) {
+        reservation.close();
+        reservation = null;
+      }
     }
   }
 
@@ -161,6 +171,17 @@ public final class TestBroker implements BeforeAllCallback, BeforeEachCallback, 
       owner = null;
       close();
     }
+  }
+
+  /**
+   * A bound socket that does not listen keeps the kernel from giving the port to another process while the broker is down.
+   * Only Linux lets the broker share it.
+   */
+  private void reservePort() throws IOException {
+    reservation = new Socket();
+    reservation.setReuseAddress(true);
+    reservation.bind(new InetSocketAddress("127.0.0.1", 0));
+    address = "127.0.0.1:" + reservation.getLocalPort();
   }
 
   /** The developer's own settings, such as a production token, do not reach the command. */
