@@ -2,7 +2,6 @@ package hqueue_test
 
 import (
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -101,9 +100,8 @@ type webProgram struct {
 }
 
 func (r *reader) start(name string) *webProgram {
-	free := testbed.Must(net.Listen("tcp", "127.0.0.1:0"))
-	program := &webProgram{Cmd: exec.CommandContext(r.t.Context(), filepath.Join(r.directory, "programs", name)), address: free.Addr().String()}
-	_ = free.Close()
+	address := testbed.ReserveAddress(r.t)
+	program := &webProgram{Cmd: exec.CommandContext(r.t.Context(), filepath.Join(r.directory, "programs", name)), address: address}
 	program.Env = append(r.environment, "ADDRESS="+program.address)
 	program.Stdout = &program.output
 	program.Stderr = &program.output

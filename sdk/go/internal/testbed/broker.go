@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -21,8 +20,6 @@ import (
 
 // patience is generous, because only a failing test waits for it.
 const patience = time.Minute
-
-var serving = regexp.MustCompile(`serving on (127\.0\.0\.1:\d+)\D`)
 
 var processAttributes *syscall.SysProcAttr
 
@@ -116,7 +113,7 @@ func StartSecured(t testing.TB, grants ...string) *Broker {
 }
 
 func newBroker(t testing.TB) *Broker {
-	b := &Broker{t: t, Address: "127.0.0.1:0", directory: t.TempDir()}
+	b := &Broker{t: t, Address: ReserveAddress(t), directory: t.TempDir()}
 	t.Cleanup(b.Kill)
 	return b
 }
@@ -174,8 +171,7 @@ func (b *Broker) Restart() {
 			b.t.Log(log.String())
 		}
 	}()
-	Until(b.t, "the broker", func() bool { return serving.MatchString(log.String()) })
-	b.Address = serving.FindStringSubmatch(log.String())[1]
+	Until(b.t, "the broker", func() bool { return log.Count("serving on "+b.Address) > 0 })
 }
 
 // Kill ends the broker as a crash would.
