@@ -15,10 +15,11 @@ CLASS_PATH = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar"
 @contextlib.contextmanager
 def run_zookeeper() -> Iterator[int]:
     """Yields the server's port once it is serving."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
-    with tempfile.TemporaryDirectory(prefix="hqueue-") as directory:
+    with socket.socket() as reservation, tempfile.TemporaryDirectory(prefix="hqueue-") as directory:
+        # A bound socket that does not listen keeps the kernel from giving the port to another process.
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reservation.bind(("127.0.0.1", 0))
+        port = reservation.getsockname()[1]
         config, log = Path(directory, "zoo.cfg"), Path(directory, "log")
         settings = f"dataDir={directory}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n"
         config.write_text(settings + "tickTime=500\nforceSync=no\nmaxClientCnxns=0\n")

@@ -1,6 +1,7 @@
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -20,6 +21,14 @@ def _call_site() -> str:
     """Describes the call of `wait` in one line, because pytest's summary shows no more."""
     frame = traceback.extract_stack(limit=3)[0]
     return f"{os.path.basename(frame.filename)}:{frame.lineno}: {frame.line}"
+
+
+def reserve_port() -> socket.socket:
+    """The socket is bound without listening. A server can use its port, but the kernel gives that to no other process."""
+    reservation = socket.socket()
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", 0))
+    return reservation
 
 
 def freeze(broker):

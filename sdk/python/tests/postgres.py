@@ -3,13 +3,12 @@
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
 from pathlib import Path
 
 import psycopg
-from helpers import TIMEOUT, wait
+from helpers import TIMEOUT, reserve_port, wait
 
 
 class Postgres:
@@ -20,8 +19,8 @@ class Postgres:
         self._directory = tempfile.mkdtemp(prefix="hqueue-postgres-", dir="/tmp")
         if self._user:
             shutil.chown(self._directory, self._user)
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            self.port = probe.getsockname()[1]
+        self._reservation = reserve_port()
+        self.port = self._reservation.getsockname()[1]
         self.url = f"postgres://postgres@127.0.0.1:{self.port}/postgres"
         assert self._spawn("initdb", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync").wait(TIMEOUT) == 0
         self._start()
@@ -37,6 +36,7 @@ class Postgres:
 
     def close(self):
         self._stop()
+        self._reservation.close()
         shutil.rmtree(self._directory)
 
     def _spawn(self, program, *arguments):

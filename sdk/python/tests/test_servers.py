@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from helpers import TIMEOUT, fill, freeze, rows, values, wait, wait_until_consumed
+from helpers import TIMEOUT, fill, freeze, reserve_port, rows, values, wait, wait_until_consumed
 
 import hqueue_sdk
 from hqueue_sdk.testing import Broker
@@ -67,11 +67,8 @@ def serving(server: str, port: int, url: str, directory: Path, flags: str = "", 
 
 @pytest.fixture
 def port() -> Iterator[int]:
-    """The socket stays bound without listening, so that no other test is given its port."""
-    with socket.socket() as holder:
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        yield holder.getsockname()[1]
+    with reserve_port() as reservation:
+        yield reservation.getsockname()[1]
 
 
 @pytest.mark.parametrize(("server", "workers"), [("uwsgi", 2), ("gunicorn", 2), ("uvicorn", 1)])

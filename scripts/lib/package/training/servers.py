@@ -117,9 +117,11 @@ def database() -> Iterator[str]:
     programs = max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), key=lambda path: float(path.parents[1].name)).parent
     # PostgreSQL refuses to run as root.
     user = "nobody" if os.geteuid() == 0 else None
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
-    with tempfile.TemporaryDirectory(prefix="hqueue-training-") as directory:
+    with socket.socket() as reservation, tempfile.TemporaryDirectory(prefix="hqueue-training-") as directory:
+        # A bound socket that does not listen keeps the kernel from giving the port to another process.
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reservation.bind(("127.0.0.1", 0))
+        port = reservation.getsockname()[1]
         if user:
             shutil.chown(directory, user)
         create = [f"{programs}/initdb", "-D", "data", "-U", "training", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync"]
