@@ -6,7 +6,7 @@ import signal
 import time
 
 import celery
-from celery.exceptions import Ignore, Reject
+from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded
 from celery.worker.control import control_command
 
 import hqueue_sdk.celery
@@ -39,6 +39,15 @@ def create(settings):
     def show_redelivered(self, is_held=False):
         self.backend.client.rpush("begun", f"redelivered={self.request.delivery_info['redelivered']}")
         while is_held and not self.backend.client.exists("released"):
+            time.sleep(0.1)
+
+    @task
+    def clean_up(self):
+        try:
+            time.sleep(3600)
+        except SoftTimeLimitExceeded:
+            self.backend.client.rpush("begun", "cleaning up")
+        while not self.backend.client.exists("released"):
             time.sleep(0.1)
 
     def save():

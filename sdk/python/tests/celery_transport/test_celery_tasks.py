@@ -61,28 +61,29 @@ def test_a_task_that_is_released_early_takes_no_slot(shop, protocol, monkeypatch
     wait(lambda: shop.broker.run("jobs", "celery", "celery").count("deferred") == 3)
 
 
-@pools("gevent")
-def test_a_key_runs_in_order_and_its_retry_goes_last(shop, pool):
+@pools("prefork", "gevent")
+@pytest.mark.parametrize("acks_late", [False, True], ids=["defaults", "acks-late"])
+def test_a_key_runs_in_order_and_its_retry_goes_last(shop, pool, acks_late):
+    shop.settings["task_acks_late"] = acks_late
     key = {"hq-key": 17}
     first = shop.step.apply_async(["first"], {"retries": 1}, headers=key)
     shop.step.apply_async(["second", True], headers=key)
     shop.step.apply_async(["third"], headers=key)
-    worker = shop.worker(pool)
+    shop.worker(pool)
     shop.begun(2)
     shop.step.apply_async(["other"], countdown=1).get(TIMEOUT)
     shop.release()
     first.get(TIMEOUT)
     assert shop.begun() == ["first", "second", "other", "third", "first"]
-    assert "task_acks_late" not in worker.output
 
 
 @pools("prefork")
-def test_default_settings_and_a_warning_about_keys(shop, pool):
+def test_default_settings(shop, pool):
     shop.settings.update(task_acks_late=False, worker_prefetch_multiplier=4, worker_max_tasks_per_child=3)
-    worker = shop.worker(pool)
+    shop.worker(pool)
     results = [(shop.step.s(str(n)).set(headers={"hq-key": "k"}) | shop.step.s()).delay() for n in range(5)]
     assert [each.get(TIMEOUT) for each in results] == [f"{n}++" for n in range(5)]
-    assert worker.output.count("need task_acks_late") == 1
+    assert [name for name in shop.begun() if name.isdigit()] == list("01234")
     assert [each["slots"] for each in shop.subscription()["workers"]] == [8]
 
 

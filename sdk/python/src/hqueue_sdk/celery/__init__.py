@@ -41,7 +41,7 @@ defers a task that arrives more than a second early by its own clock, and `hqueu
 A broker's crash repeats no acknowledged task, with or without `task_acks_late`, if the workers stay up and reconnect in time. However, if
 the broker crashes while its disk is full, tasks that have finished in that time can run again.
 
-Without `task_acks_late`, a task can still run twice if its worker is killed just as it starts, before the acknowledgement has been sent.
+Without `task_acks_late` or a key, a task can still run twice if its worker is killed just as it starts, before the acknowledgement has been sent.
 
 `redelivered` is true if the task may have run before, as when its worker has died. After a broker's crash, it is true for the whole
 backlog, because the broker cannot know whether a worker that never reported had started one of those tasks.
@@ -55,7 +55,7 @@ The broker counts these tasks as finished, with the state `unknown` and the reas
 
 - A task that is revoked, expires, raises `Ignore`, replaces itself, or is retried without an exception.
 - A task in a batch of celery-batches, whether that returns or raises.
-- A task without `task_acks_late`, as soon as it starts.
+- A task without `task_acks_late` or a key, as soon as it starts.
 
 A task that fails just as its broker crashes or its connection breaks can show as `acknowledged` too, but never as `succeeded`.
 """

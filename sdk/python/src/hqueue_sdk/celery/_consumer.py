@@ -26,7 +26,7 @@ from .._registration import MAX_CONNECTIONS
 from .._scheduler import Scheduler
 from .._threads import Waiter
 from ..tasks._request import NO_KEY
-from . import _envelope, _tombstones, _warnings
+from . import _envelope, _tombstones
 from ._inbox import Inbox
 
 SUBSCRIBER = "celery"
@@ -60,6 +60,10 @@ class _Held:
         if self._failure is not None:
             raise self._failure
         self.job._note_consumed(self.message.id, self.has_succeeded)
+
+
+def _has_key(message: Message) -> bool:
+    return bool(message.key and not message.key.startswith(NO_KEY))
 
 
 def _give_back(tasks: dict[str, _Held]) -> None:
@@ -133,7 +137,7 @@ class Consumer:
 
     def _listen(self, message: Message) -> None:
         task = (self._tasks or {}).get(message.topic)
-        if task is not None and task.acks_late and not current_job()._can_confirm:
+        if task is not None and (task.acks_late or _has_key(message)) and not current_job()._can_confirm:
             # A result can confirm only the first jobs of a push, so this one has to begin another.
             raise GiveBack
         tag = str(uuid.uuid4())
@@ -165,7 +169,8 @@ class Consumer:
         except (Busy, Reject) as error:
             held.settle(error)
             return False
-        self._check_key(held.message)
+        if _has_key(held.message):
+            self._channel.unsettled.keyed.add(tag)
         if held.revoked_id is not None:
             state.revoked.add(held.revoked_id)
         if self._no_ack:
@@ -189,8 +194,3 @@ class Consumer:
         seconds = _envelope.seconds_until_due(held.message, received.headers)
         if seconds > _EARLY_SECONDS:
             raise Busy("the task's eta has not come yet by the worker's clock", retry_after=seconds)
-
-    def _check_key(self, message: Message) -> None:
-        task = (self._tasks or {}).get(message.topic)
-        if task is not None and not task.acks_late and message.key and not message.key.startswith(NO_KEY):
-            _warnings.once("a task has the header hq-key, but order and limits per key need task_acks_late")

@@ -3,10 +3,11 @@
 import re
 import weakref
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, cast
 
 from billiard.einfo import ExceptionWithTraceback
 from celery.exceptions import Ignore, Reject, Retry, Terminated
+from celery.worker import state
 
 from .. import _reason
 from .._push import AcknowledgedFailure
@@ -18,28 +19,46 @@ _PRINTED_ERROR = re.compile(r"(?:Traceback .*\n(?:  .*\n)*)?(?:[\w<>]+\.)*(?P<na
 
 
 def watch(request: Any, note_success: Callable[[], None], note_failure: Callable[[AcknowledgedFailure], None]) -> None:
-    """Notes the outcome before Celery settles a request. This wraps the instance's methods, because a task can have its own class for it."""
+    """Notes the outcome before Celery settles a request. This wraps the instance's methods, because a task can have its own class for it.
+
+    Without `acks_late`, Celery acknowledges a task as it starts, which would let the next one of its key start too. This moves that to its end.
+    """
     # A cycle would keep the task's arguments in memory until the next garbage collection.
     weak = weakref.ref(request)
     request_class = type(request)
+    is_early = not request.task.acks_late
 
-    def on_success(result: Any, *args: object, **kwargs: object) -> object:
+    def acknowledge() -> None:
+        if weak() not in state.active_requests:
+            request_class.acknowledge(weak())
+
+    def on_end() -> None:
+        # A shutdown cancels the tasks that have not finished, so those must run again.
+        if is_early and not cast(Any, weak())._already_cancelled:
+            acknowledge()
+
+    def on_success(result: Any, *args: object, **kwargs: object) -> None:
         # The pool also calls this for a task that has raised.
         has_raised = result[0]
         if not has_raised:
             note_success()
-        return request_class.on_success(weak(), result, *args, **kwargs)
+        request_class.on_success(weak(), result, *args, **kwargs)
+        on_end()
 
-    def on_failure(exc_info: Any, *args: object, **kwargs: object) -> object:
+    def on_failure(exc_info: Any, *args: object, **kwargs: object) -> None:
         if reason := _reason_of(exc_info.exception, exc_info.traceback or ""):
             note_failure(AcknowledgedFailure(reason, exc_info.traceback))
-        return request_class.on_failure(weak(), exc_info, *args, **kwargs)
+        request_class.on_failure(weak(), exc_info, *args, **kwargs)
+        on_end()
 
-    def on_timeout(soft: bool, timeout: float) -> object:
+    def on_timeout(soft: bool, timeout: float) -> None:
         if not soft:
             note_failure(AcknowledgedFailure(f"TimeLimitExceeded: the task ran for more than {timeout} s"))
-        return request_class.on_timeout(weak(), soft, timeout)
+        request_class.on_timeout(weak(), soft, timeout)
+        on_end()
 
+    if is_early:
+        request.acknowledge = acknowledge
     request.on_success = on_success
     request.on_failure = on_failure
     request.on_timeout = on_timeout

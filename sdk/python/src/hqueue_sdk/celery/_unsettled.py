@@ -19,17 +19,19 @@ class Unsettled:
     def __init__(self) -> None:
         self._requests: dict[str, Any] = {}
         """Celery's requests by delivery tag."""
+        self.keyed: set[str] = set()
         self.failures: dict[str, AcknowledgedFailure] = {}
         self.successes: set[str] = set()
         self._ended: set[str] = set()
 
     def add(self, tag: str, request: Any) -> None:
         self._requests[tag] = request
-        if request.task.acks_late:
+        if request.task.acks_late or tag in self.keyed:
             _outcomes.watch(request, functools.partial(self._note_success, tag), functools.partial(self._note_failure, tag))
 
     def remove(self, tag: str) -> None:
         self._requests.pop(tag, None)
+        self.keyed.discard(tag)
         self.failures.pop(tag, None)
         self.successes.discard(tag)
 
