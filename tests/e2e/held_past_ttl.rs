@@ -36,6 +36,21 @@ fn a_queue_that_an_operator_has_created_keeps_jobs_for_their_first_worker() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
+fn a_queue_without_a_ttl_keeps_jobs_that_another_subscriber_has_finished() {
+    let data = tempfile::tempdir().unwrap();
+    let mut broker = start_on_day(&data, 0);
+    run(&broker, "create q --partitions 1").text();
+    broker.admin().declare_queue(jobs_spec(None)).unwrap();
+    let job = enqueue(&broker, "mail", "early");
+    run(&broker, "add_subscriber q audit --from latest").text();
+    broker.stop();
+    let broker = start_on_day(&data, 8);
+    let hook = Hook::subscribe(&broker);
+    wait(&format!("job {job} has run"), PATIENCE, || hook.runs() == ["early"]);
+}
+
+#[test]
 fn an_operator_can_free_a_queue_whose_jobs_go_to_another_subscriber() {
     let broker = Broker::start();
     broker.admin().declare_queue(jobs_spec(Some(1))).unwrap();

@@ -43,7 +43,12 @@ enum Awaited {
 impl Awaited {
     fn of(record: &QueueRecord) -> Self {
         // Setting a TTL is how an operator frees a queue whose jobs go to a subscriber of another name.
-        if record.is_created_for_jobs() && record.origins.ttl != Some(Origin::Operator) {
+        let has_chosen_ttl = if record.is_created_for_jobs() {
+            record.origins.ttl == Some(Origin::Operator)
+        } else {
+            !record.is_held_by_everybody()
+        };
+        if record.is_for_jobs() && !has_chosen_ttl {
             Self::Workers
         } else if record.is_for_jobs() || (record.is_held_by_everybody() && record.no_former_subscribers) {
             Self::AnySubscriber
