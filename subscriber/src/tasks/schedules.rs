@@ -19,39 +19,32 @@ const MAX_NAMED: usize = 10;
 /// A schedule of every minute loses at most one occurrence to a truncation.
 const RESTORE_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Whether the worker may declare schedules, as far as it knows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Grant {
-    Allowed,
-    Denied,
-}
-
 /// How a registration names a schedule in the code.
 pub(super) fn to_declared(schedule: &JobPut) -> TDeclaredSchedule {
     let task = schedule.task;
     TDeclaredSchedule { topic: Some(task.into()), name: Some(task.to_owned()), key: Some(task.into()) }
 }
 
-/// Fails only for a mistake in the code. A worker that cannot declare its schedules can still run jobs.
-pub(super) async fn declare(queue: &Queue, schedules: &[JobPut]) -> Result<Grant, Error> {
+/// Fails for a mistake in the code or a missing grant, with which a schedule would never run. `restore` repeats what else fails.
+pub(super) async fn declare(queue: &Queue, schedules: &[JobPut]) -> Result<(), Error> {
     for schedule in schedules {
         match Wait::new(queue.name()).run(|| schedule.send(queue)).await {
             Ok(_) => {}
-            Err(Error::Refused { code: code @ (ErrorCode::Invalid | ErrorCode::TooLarge), message }) => {
-                return Err(Error::Refused { code, message: format!("the schedule of task {}: {message}", schedule.task) });
+            Err(Error::Refused { code: code @ (ErrorCode::Invalid | ErrorCode::TooLarge | ErrorCode::Forbidden), message }) => {
+                return Err(refused(schedule.task, code, &message));
             }
             Err(error @ Error::Invalid(_)) => return Err(error),
             Err(error) => {
-                tracing::warn!(
-                    queue = queue.name(),
-                    reason = error.to_string(),
-                    "the worker runs without declaring its schedules"
-                );
-                return Ok(if error.code() == Some(ErrorCode::Forbidden) { Grant::Denied } else { Grant::Allowed });
+                tracing::warn!(queue = queue.name(), reason = error.to_string(), "the worker has not declared its schedules yet");
+                break;
             }
         }
     }
-    Ok(Grant::Allowed)
+    Ok(())
+}
+
+fn refused(task: &str, code: ErrorCode, message: &str) -> Error {
+    Error::Refused { code, message: format!("the schedule of task {task}: {message}") }
 }
 
 /// A schedule in the code, and what is known about the stored one.
@@ -98,7 +91,6 @@ pub(super) async fn restore(
     admin: &Admin,
     queue: &Queue,
     schedules: Vec<JobPut>,
-    mut grant: Grant,
     mut activations: watch::Receiver<()>,
 ) -> Result<Infallible, Error> {
     let keep = |put: JobPut| Kept { put: put.keeping_pending(), compared: None, difference: String::new() };
@@ -106,30 +98,26 @@ pub(super) async fn restore(
     loop {
         tokio::select! {
             Ok(()) = activations.changed() => {}
-            () = sleep(RESTORE_INTERVAL), if grant == Grant::Allowed && !schedules.is_empty() => {}
+            () = sleep(RESTORE_INTERVAL), if !schedules.is_empty() => {}
             else => return std::future::pending().await,
         }
-        grant = declare_again(admin, queue, &mut schedules, grant).await;
+        declare_again(admin, queue, &mut schedules).await?;
     }
 }
 
-async fn declare_again(admin: &Admin, queue: &Queue, schedules: &mut [Kept], grant: Grant) -> Grant {
+async fn declare_again(admin: &Admin, queue: &Queue, schedules: &mut [Kept]) -> Result<(), Error> {
     for schedule in schedules {
         let task = schedule.put.task;
         match Wait::new(queue.name()).run(|| schedule.put.send(queue)).await {
             Ok(published) if published.duplicate => schedule.compare(admin, queue.name(), published.handle).await,
             Ok(_) => tracing::warn!(queue = queue.name(), task, "restored a schedule that was missing"),
+            Err(Error::Refused { code: code @ ErrorCode::Forbidden, message }) => return Err(refused(task, code, &message)),
             Err(error) => {
-                if grant == Grant::Allowed {
-                    tracing::warn!(queue = queue.name(), task, reason = error.to_string(), "cannot declare a schedule again");
-                }
-                if error.code() == Some(ErrorCode::Forbidden) {
-                    return Grant::Denied;
-                }
+                tracing::warn!(queue = queue.name(), task, reason = error.to_string(), "cannot declare a schedule again")
             }
         }
     }
-    Grant::Allowed
+    Ok(())
 }
 
 /// Deletes nothing, because two versions of the code run side by side during a deployment.

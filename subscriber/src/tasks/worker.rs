@@ -164,9 +164,9 @@ impl Worker {
             let health = attachments.start_main(connection, &ending).await?;
             let keep_schedules = async {
                 let activations = health.activations();
-                let grant = schedules::declare(&queue, &schedules).await?;
+                schedules::declare(&queue, &schedules).await?;
                 schedules::report_stale(&client.admin(), queue.name(), &handled, &enqueue_only, &schedules).await;
-                schedules::restore(&client.admin(), &queue, schedules, grant, activations).await
+                schedules::restore(&client.admin(), &queue, schedules, activations).await
             };
             let end_if_hung = async {
                 hangs.fatal.cancelled().await;

@@ -9,8 +9,8 @@ use hqueue_tests::security::Security;
 use tokio::runtime::Runtime;
 
 use super::{HOUR, REPORT, stored};
+use crate::support::consumed;
 use crate::support::log::Warnings;
-use crate::support::{consumed, eventually};
 
 const QUEUE: &str = "tasks-grants";
 /// Set in the child process, which is the only way to give a test an environment of its own.
@@ -34,8 +34,8 @@ async fn consume(url: &str, credentials: Credentials) {
     assert_eq!(warnings.containing("hqueue::tasks"), [""; 0]);
 
     let scheduled = worker().schedule(&REPORT, &(), &JobOptions::new().every(HOUR)).unwrap();
-    scheduled.run(eventually("a warning", || async { !warnings.containing("without declaring").is_empty() })).await.unwrap();
-    assert_eq!(warnings.containing("hqueue::tasks").len(), 1);
+    let error = scheduled.run(pending::<()>()).await.unwrap_err();
+    assert!(error.code() == Some(ErrorCode::Forbidden) && error.to_string().contains("produce"), "{error}");
 }
 
 #[test]
