@@ -266,3 +266,35 @@ fn a_refusal_says_what_would_have_fitted() {
         opened.store.close().await;
     });
 }
+
+#[test]
+fn a_slow_queue_that_is_never_quiet_removes_what_has_expired_and_makes_few_files() {
+    run(async {
+        let mut lab = Lab::with_ttl(1, 10_000);
+        lab.options.segment_bytes = 64 << 20;
+        let disk = lab.disk();
+        let opened = lab.open(disk.clone()).await;
+        let put = async || {
+            lab.clock.advance(4_000);
+            opened.queue.store.append(0, batch("t", &["v"])).unwrap().done.await.unwrap().unwrap();
+        };
+        let deadline = Instant::now() + Duration::from_secs(60);
+        opened.queue.store.holds().set_enabled(true);
+        while segments(&disk).len() < 3 {
+            assert!(Instant::now() < deadline, "the segment has not ended");
+            put().await;
+        }
+        let held = segments(&disk);
+        for _ in 0..200 {
+            put().await;
+        }
+        assert_eq!(segments(&disk), held);
+
+        opened.queue.store.holds().set(0, MessageId::MAX);
+        while segments(&disk).iter().any(|segment| held.contains(segment)) {
+            assert!(Instant::now() < deadline, "expired messages are still on the disk");
+            put().await;
+        }
+        opened.store.close().await;
+    });
+}

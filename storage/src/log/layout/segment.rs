@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{
-    AtomicI64, AtomicU64,
+    AtomicBool, AtomicI64, AtomicU64,
     Ordering::{Acquire, Relaxed, Release},
 };
 
@@ -32,6 +32,9 @@ pub(crate) struct Segment {
     last_arrival_ms: AtomicI64,
     /// The highest arrival among its blocks, which is not the last one if the clock has stepped back.
     latest_arrival_ms: AtomicI64,
+    earliest_arrival_ms: AtomicI64,
+    /// Some of its messages have expired, so later ones should go to another segment.
+    is_aged: AtomicBool,
     /// What the index does not have yet.
     index: RwLock<Option<SegmentIndex>>,
 }
@@ -71,6 +74,8 @@ impl Segment {
             file_len: AtomicU64::new(data_start),
             last_arrival_ms: AtomicI64::new(i64::MIN),
             latest_arrival_ms: AtomicI64::new(i64::MIN),
+            earliest_arrival_ms: AtomicI64::new(i64::MAX),
+            is_aged: AtomicBool::new(false),
             index: RwLock::new(index),
         }
     }
@@ -105,6 +110,16 @@ impl Segment {
 
     pub(crate) fn note_arrival(&self, ms: i64) {
         self.latest_arrival_ms.fetch_max(ms, Relaxed);
+        self.earliest_arrival_ms.fetch_min(ms, Relaxed);
+    }
+
+    pub(crate) fn is_aged(&self) -> bool {
+        self.is_aged.load(Relaxed)
+    }
+
+    /// Marks it as aged if a block has arrived before this time.
+    pub(crate) fn note_cutoff(&self, before_ms: i64) {
+        self.is_aged.store(self.earliest_arrival_ms.load(Relaxed) < before_ms, Relaxed);
     }
 
     pub(crate) fn has_blocks(&self) -> bool {

@@ -14,7 +14,7 @@ use super::intake::{Command, Intake, Waiting};
 use super::pipeline::{Pipeline, Recycled};
 use super::receipts::Receipts;
 use super::reception::Reception;
-use super::retention::is_expiry_due;
+use super::retention::{age_newest_segment, is_expiry_due};
 use super::writer::LogWriter;
 use crate::dedup::Receipt;
 use crate::log::format::compressed::ORIGINAL_BYTES;
@@ -128,6 +128,7 @@ impl Committer {
         if let Some(mut pipeline) = self.pipeline.try_lock() {
             pipeline.writer.receipts().sweep();
         }
+        age_newest_segment(&self.log);
         if is_expiry_due(&self.log) {
             drop(self.submit(Command::Expire));
         } else if self.recycled.has_retired() {

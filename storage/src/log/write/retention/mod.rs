@@ -16,7 +16,7 @@ use std::sync::Arc;
 use self::size_limit::SizeLimiter;
 pub(super) use self::size_limit::{Admission, Eviction, split_for_limit};
 use self::sweep::{Expired, overdue_segments};
-pub(super) use self::sweep::{has_expired_front, is_expiry_due};
+pub(super) use self::sweep::{age_newest_segment, has_expired_front, is_expiry_due};
 use super::intake::Command;
 use super::writer::LogWriter;
 use crate::log::cache::source::Source;

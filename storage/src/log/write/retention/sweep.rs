@@ -5,6 +5,9 @@ use crate::expiry::JUMP_MS;
 use crate::log::state::LogState;
 use crate::log::state::partition::Overdue;
 
+/// A log with more segments than this has held or recent messages in its older ones, so ending the newest would free nothing.
+const MAX_SEGMENTS_TO_AGE: usize = 2;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expired {
     Nothing,
@@ -50,6 +53,15 @@ fn expired(segments: &[Arrivals], newest_has_blocks: bool, live: std::ops::Range
 pub(crate) fn is_expiry_due(log: &LogState) -> bool {
     let has_overdue = overdue_segments(log, log.overdue()) != Expired::Nothing;
     (has_overdue && !held::is_blocked(log)) || !log.unsaved_trims().is_empty()
+}
+
+/// Has the next put start a new segment if the newest has expired messages. A slow queue would otherwise keep them until the segment is
+/// full, which can take months. Does no I/O.
+pub(crate) fn age_newest_segment(log: &LogState) {
+    let segments = log.segments.all();
+    if let Some(newest) = segments.last().filter(|_| segments.len() <= MAX_SEGMENTS_TO_AGE) {
+        newest.note_cutoff(log.overdue().before_ms);
+    }
 }
 
 /// Whether the oldest segments have expired and may be removed, while later ones stay. Does no I/O.

@@ -107,13 +107,17 @@ impl LogWriter {
     pub(super) fn has_allocated(&self, len: u64) -> bool {
         let limit = self.log.shared.options.segment_bytes;
         let fits = |active: &ActiveSegment| active.end().offset + len <= active.segment().file_len().min(limit);
-        !self.recycler.has_retired() && self.active.as_ref().is_some_and(fits)
+        !self.recycler.has_retired() && !self.is_aged() && self.active.as_ref().is_some_and(fits)
     }
 
     /// Whether `len` bytes fit into the active segment, and their sync may be left to the journal.
     pub(super) fn may_journal(&self, len: u64) -> bool {
         let fits = |active: &ActiveSegment| active.end().offset + len <= self.log.shared.options.segment_bytes;
-        self.active.as_ref().is_some_and(fits) && self.syncer.may_journal()
+        self.active.as_ref().is_some_and(fits) && !self.is_aged() && self.syncer.may_journal()
+    }
+
+    fn is_aged(&self) -> bool {
+        self.active.as_ref().is_some_and(|active| active.segment().is_aged())
     }
 
     /// Writes a control record and message blocks as one group. A control record is synced whatever the durability. With a `round`,
@@ -127,6 +131,9 @@ impl LogWriter {
         let body = control.map(Control::encode);
         let control_len = body.as_ref().map_or(0, |body| (FIXED_LEN + body.len()) as u64);
         let len = control_len + blocks.iter().map(Contribution::disk_len).sum::<u64>();
+        if round.is_none() && !blocks.is_empty() && self.is_aged() {
+            self.end_aged_segment()?;
+        }
         let start = self.with_room(|writer| writer.reserve(len))?;
         let arrival_ms = if blocks.is_empty() { self.last_arrival_ms } else { self.arrival_ms() };
         let mut group = self.encode(start, body, blocks, arrival_ms);
@@ -239,6 +246,17 @@ impl LogWriter {
                 Err(Failure::Rejected(StoreError::NoSpace { .. })) if self.log.shared.data.make_room(&self.log.dir) => {}
                 result => return result,
             }
+        }
+    }
+
+    /// A full disk may still have room in the active segment, so a rejection only postpones this until the next sweep.
+    fn end_aged_segment(&mut self) -> Result<(), Failure> {
+        if let Some(active) = &self.active {
+            active.segment().note_cutoff(i64::MIN);
+        }
+        match self.roll(self.floor_epoch, &self.log.marks()) {
+            Ok(_) | Err(Failure::Rejected(_)) => Ok(()),
+            Err(failure) => Err(failure),
         }
     }
 
