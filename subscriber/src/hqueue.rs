@@ -228,6 +228,10 @@ impl HQueue {
         )
     }
 
+    pub(crate) fn uses_tls(&self) -> bool {
+        self.brokers.credentials.uses_tls()
+    }
+
     /// Where the brokers meet, if they were found there.
     pub(crate) fn cluster(&self) -> Option<Arc<Cluster>> {
         self.brokers.cluster.clone()

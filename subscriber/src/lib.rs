@@ -66,8 +66,8 @@
 //!
 //! # Subscribing
 //!
-//! A subscriber either [attaches](HQueueSubscriber::attach) to the brokers, or listens on a free port for them to connect. The broker
-//! stores its checkpoints under the subscription's name.
+//! A subscriber either [attaches](HQueueSubscriber::attach) to the brokers, or listens on a free port for them to connect. With TLS it
+//! attaches by default. The broker stores its checkpoints under the subscription's name.
 //!
 //! ```
 //! # async fn example(url: &str) -> Result<(), hqueue::Error> {

@@ -37,6 +37,18 @@ fn the_lines_of_a_shell_inherit_its_credentials() {
 }
 
 #[test]
+fn a_client_with_tls_attaches_unless_it_is_given_a_port() {
+    let (security, broker) = secured();
+    for (name, flags, is_attached) in [("port", &["--listen", "127.0.0.1:0"][..], false), ("default", &[], true)] {
+        let subscribe = [&["subscribe", "q", "--name", name, "--from", "earliest"], flags].concat();
+        let subscriber = Follower::start(security.words(&broker, "admin", &subscribe));
+        assert!(subscriber.line().ends_with("first"));
+        let status = security.run(&broker, "admin", &["status", "q", "--format", "json"]);
+        assert_eq!(status.text().contains("attached://"), is_attached, "{name}");
+    }
+}
+
+#[test]
 fn a_tls_subscriber_accepts_brokers_only() {
     let (security, mut broker) = secured();
     let ([certificate, key], listen) = (security.certificate("printer", "subscriber"), format!("127.0.0.1:{}", free_port()));

@@ -51,14 +51,15 @@ pub(crate) struct Subscribe {
     from: Option<Position>,
     /// Receive messages on connections that this command opens.
     ///
-    /// That works behind NAT or a firewall. By default, the command listens on a port, which the brokers must be able to reach.
+    /// That works behind NAT or a firewall, and is the default with TLS. Otherwise the command listens on a port, which the brokers must
+    /// be able to reach.
     #[arg(long, conflicts_with_all = ["listen", "listen_cert"])]
     attach: bool,
     #[command(flatten)]
     forward: Forward,
     /// Listen for the brokers' calls on this address.
     ///
-    /// The default is a free port on the interface that reaches the broker.
+    /// Without TLS, the default is a free port on the interface that reaches the broker.
     #[arg(long, value_name = "HOST:PORT", value_parser = values::listen, hide_short_help = true)]
     listen: Option<SocketAddr>,
     /// Tell the brokers to call this address instead of --listen.
@@ -121,8 +122,8 @@ impl Subscribe {
         match acceptor {
             Some(acceptor) => subscriber = subscriber.tls(acceptor),
             None if is_attached => subscriber = subscriber.attach(),
-            None if self.connection.credentials.uses_tls() => {
-                warn("messages are pushed in plaintext; use --attach, or set --listen-cert")
+            None if self.listen.is_some() && self.connection.credentials.uses_tls() => {
+                warn("the port is plaintext and takes messages from anybody; leave out --listen, or set --listen-cert")
             }
             None => {}
         }

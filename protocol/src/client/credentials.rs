@@ -21,6 +21,11 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    #[must_use]
+    pub const fn uses_tls(&self) -> bool {
+        self.connector.is_some()
+    }
+
     /// Uses TLS for every connection. There is no fallback to plaintext.
     #[must_use]
     pub const fn tls(connector: TlsConnector) -> Self {

@@ -35,7 +35,10 @@ use crate::queue::Queue;
 
 type Ready = oneshot::Sender<Result<(), Error>>;
 
-/// A push subscriber. It either [attaches](Self::attach) to the brokers, or by default listens for their connections.
+/// A push subscriber. It either [attaches](Self::attach) to the brokers, or listens for their connections.
+///
+/// It listens by default, unless the client uses TLS. A port would then take messages from anybody, so it attaches unless you call
+/// [`listen`](Self::listen), [`advertise`](Self::advertise) or [`tls`](Self::tls).
 ///
 /// With `zk://`, a listening subscriber registers directly through ephemeral znodes. Otherwise a broker writes them.
 ///
@@ -175,6 +178,7 @@ impl HQueueSubscriber {
         if self.is_running() {
             return Ok(());
         }
+        self.is_attached |= self.hqueue.uses_tls() && !self.listen.is_set();
         let most = if self.is_attached { MAX_SLOTS } else { MAX_CONNECTIONS };
         if let Some(count) = self.connections.filter(|count| !(1..=most).contains(count)) {
             return Err(Error::Invalid(format!("{count} connections: expected 1 to {most}")));
