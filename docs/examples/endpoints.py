@@ -13,7 +13,6 @@ from urllib.request import Request, urlopen
 
 QUEUES = "http://127.0.0.1:9191/api/v1/queues"
 OPTIONS = {
-    "destinations": "public",
     "ordering": "none",
     "retry-min": "5s",
     "retry-max": "1h",

@@ -257,7 +257,8 @@ pub struct NewSubscriber {
     /// The start position. The default is `earliest` for `tasks`, `celery` and a queue's first subscriber without a `match`, and
     /// `latest` for any other.
     from: Option<String>,
-    /// The flags of `hqueue add_subscriber` without the dashes, such as `"call-timeout": "5s"`.
+    /// The flags of `hqueue add_subscriber` without the dashes, such as `"call-timeout": "5s"`. `destinations` is `public` by default,
+    /// so give `"destinations": "any"` if the broker has to call an address in your own network.
     options: Option<BTreeMap<String, OptionValue>>,
     /// Webhook signing secrets. They are never returned.
     secrets: Option<Vec<String>>,

@@ -15,7 +15,10 @@ fn rows(list: &Value) -> Vec<String> {
 }
 
 fn add(http: &Http, name: &str, addresses: &[String], topic: &str) {
-    http.post("queues/q/subscribers", json!({"name": name, "addresses": addresses, "topics": [topic]}));
+    http.post(
+        "queues/q/subscribers",
+        json!({"name": name, "addresses": addresses, "topics": [topic], "options": {"destinations": "any"}}),
+    );
 }
 
 /// Adds the subscribers `c0` and so on for the topic `all`, several at a time.

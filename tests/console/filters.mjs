@@ -18,7 +18,12 @@ consoleTest("prefixes and headers filter a search and a subscriber", async ({ t,
   await ui.follow("Subscribers");
   await ui.click("Add subscriber");
   await ui.attempt("Add", { Name: "s", Endpoints: webhook.url, "Required headers": "region" }, "expected name=value");
-  await ui.submit("Add", { "Topic prefixes": "order.", "Required headers": "region=eu", "Start from": "earliest" });
+  await ui.submit("Add", {
+    "Topic prefixes": "order.",
+    "Required headers": "region=eu",
+    "Start from": "earliest",
+    "The broker may call": "any",
+  });
   await ui.sees("region=eu");
   await eventually(() => assert.deepEqual(webhook.accepted, ["order.paid eu"]));
   await ui.click("Edit");

@@ -10,9 +10,9 @@ consoleTest("a subscriber is added, edited and deleted", async ({ t, broker, ui 
   await broker.publish("q", ["one"]);
   await ui.open("/queues/q");
   await ui.click("Add subscriber");
+  await ui.attempt("Add", { Name: "mailer", Endpoints: first.url }, "not public");
   await ui.submit("Add", {
-    Name: "mailer",
-    Endpoints: first.url,
+    "The broker may call": "any",
     Topics: "t",
     "Start from": "earliest",
     "Webhook secret": `whsec_${btoa("s".repeat(32))}`,

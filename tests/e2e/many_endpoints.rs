@@ -9,7 +9,10 @@ const CUSTOMERS: usize = 40;
 
 fn add(http: &Http, customer: usize, url: &str) {
     let name = format!("c{customer}");
-    http.post("queues/q/subscribers", json!({"name": name, "addresses": [url], "match": {"hq-key": name}}));
+    http.post(
+        "queues/q/subscribers",
+        json!({"name": name, "addresses": [url], "match": {"hq-key": name}, "options": {"destinations": "any"}}),
+    );
 }
 
 fn put(http: &Http, key: &str, value: &str) {

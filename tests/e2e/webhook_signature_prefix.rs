@@ -18,7 +18,7 @@ fn no_other_header_replaces_the_repeated_ones() {
     let http = Http::new(&broker);
     broker.create("q", 1);
     let forged = json!({"Svix-Id": "forged", "svix-timestamp": "forged", "svix-signature": "forged"});
-    let options = json!({"signature-prefix": "Svix-"});
+    let options = json!({"signature-prefix": "Svix-", "destinations": "any"});
     http.post("queues/q/subscribers", json!({"name": "s", "addresses": [receiver.url()], "headers": forged, "options": options}));
     for (round, (format, secrets)) in
         [("raw", vec![]), ("raw", vec![secret(1)]), ("json", vec![secret(2)])].into_iter().enumerate()

@@ -34,7 +34,7 @@ fn a_test_event_looks_like_a_real_one_with_an_id_of_its_own() {
     let receiver = Receiver::start(|_, _| Some(answer("202 Accepted", &format!("key\nhunter2-key {}", "x".repeat(500)))));
     let url = format!("{}?token=hunter2", receiver.url());
     let headers = json!({"X-Key": "hunter2-key"});
-    let options = json!({"signature-prefix": "svix-"});
+    let options = json!({"signature-prefix": "svix-", "destinations": "any"});
     http.post(
         SUBSCRIBERS,
         json!({"name": "s", "addresses": [url], "secrets": [secret(1)], "headers": headers, "options": options}),
@@ -69,7 +69,10 @@ fn a_test_event_looks_like_a_real_one_with_an_id_of_its_own() {
 fn a_test_event_ignores_the_filter_and_a_pause_and_leaves_no_trace() {
     let (broker, http) = start(&[]);
     let receiver = Receiver::start(|_, _| Some(answer("410 Gone", "no such route")));
-    http.post(SUBSCRIBERS, json!({"name": "s", "addresses": [receiver.url()], "topics": ["paid"]}));
+    http.post(
+        SUBSCRIBERS,
+        json!({"name": "s", "addresses": [receiver.url()], "topics": ["paid"], "options": {"destinations": "any"}}),
+    );
     let result = http.post(TEST, ping());
     assert_eq!((&result["status"], &result["body"]), (&json!(410), &json!("no such route")));
     let subscription = broker.subscription("q", "s");
@@ -93,7 +96,7 @@ fn a_test_event_goes_only_where_a_delivery_may_go() {
         assert!(text(&result["error"]).starts_with("cannot connect") && result["status"].is_null(), "{result}");
     }
     let (_broker, http) = start(&["--hold-delivery"]);
-    http.post(SUBSCRIBERS, json!({"name": "s", "addresses": [receiver.url()]}));
+    http.post(SUBSCRIBERS, json!({"name": "s", "addresses": [receiver.url()], "options": {"destinations": "any"}}));
     http.send("POST", TEST, ping()).problem(409, "--hold-delivery");
     assert!(receiver.requests().is_empty());
 }
@@ -123,7 +126,7 @@ fn a_hanging_endpoint_delays_no_other_test_and_gives_way_to_its_next_one() {
 fn a_test_needs_a_webhook_and_a_valid_message() {
     let (_broker, http) = start(&[]);
     http.send("POST", TEST, ping()).problem(404, "no subscriber");
-    http.post(SUBSCRIBERS, json!({"name": "s"}));
+    http.post(SUBSCRIBERS, json!({"name": "s", "options": {"destinations": "any"}}));
     http.send("POST", TEST, ping()).problem(409, "not a webhook");
 
     let [first, second] = ["200 OK", "201 Created"].map(|head| Receiver::start(move |_, _| status(head)));
@@ -147,7 +150,7 @@ fn a_test_needs_the_admin_grant_and_is_audited() {
         Http::with_tls(&broker, &security.path("ca.pem")).header(&format!("Authorization: Bearer {}", security.token(name)))
     });
     admin.post("queues", json!({"name": "q", "partitions": 1, "ttl_seconds": 60}));
-    admin.post(SUBSCRIBERS, json!({"name": "s", "addresses": [receiver.url()]}));
+    admin.post(SUBSCRIBERS, json!({"name": "s", "addresses": [receiver.url()], "options": {"destinations": "any"}}));
     app.send("POST", TEST, ping()).problem(403, "admin:q");
     admin.post(TEST, json!({"topic": "ping", "value": "confidential"}));
     assert_eq!(receiver.bodies(), ["confidential"]);

@@ -24,7 +24,10 @@ fn after_a_handover_an_endpoint_also_gets_its_events_from_the_partitions_of_othe
     let http = Http::new(&brokers[1]);
     for customer in 0..CUSTOMERS {
         let name = format!("c{customer}");
-        http.post("queues/q/subscribers", json!({"name": name, "addresses": [receiver.url()], "match": {"hq-key": name}}));
+        http.post(
+            "queues/q/subscribers",
+            json!({"name": name, "addresses": [receiver.url()], "match": {"hq-key": name}, "options": {"destinations": "any"}}),
+        );
     }
     let mut expected = Vec::new();
     let mut deliver = |phase: &str| {

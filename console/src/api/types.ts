@@ -1848,7 +1848,10 @@ export interface components {
             } | null;
             /** @example mailer */
             name: string;
-            /** @description The flags of `hqueue add_subscriber` without the dashes, such as `"call-timeout": "5s"`. */
+            /**
+             * @description The flags of `hqueue add_subscriber` without the dashes, such as `"call-timeout": "5s"`. `destinations` is `public` by default,
+             *     so give `"destinations": "any"` if the broker has to call an address in your own network.
+             */
             options?: {
                 [key: string]: components["schemas"]["OptionValue"];
             } | null;

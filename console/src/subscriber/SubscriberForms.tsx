@@ -100,6 +100,7 @@ export function AddSubscriber({ queue }: { queue: string }) {
       ...readTopics(values),
       match: parseHeaders(values.lines("match")),
       from: start?.position,
+      options: { destinations: values.text("destinations") },
       secrets: readSecrets(values),
       headers: readHeaders(values),
     });
@@ -110,6 +111,15 @@ export function AddSubscriber({ queue }: { queue: string }) {
     <FormDialog title={`Add a subscriber to ${queue}`} action="Add" submit={submit}>
       <Field label="Name" name="name" required />
       <RoutingFields />
+      <Field
+        label="The broker may call"
+        name="destinations"
+        choices={[
+          ["public", "Only public addresses"],
+          ["any", "Any address, also in this network"],
+        ]}
+        hint="Keep public for a URL that a customer has chosen. A consumer that listens in your own network needs any."
+      />
       <Field label="Start from" name="from" placeholder="Default" hint={`${POSITION_HINT} ${DEFAULT_START_HINT}`} />
     </FormDialog>
   );

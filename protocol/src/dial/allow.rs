@@ -91,12 +91,13 @@ pub struct AllowList {
     /// It has the rule `@public`.
     allows_public: bool,
     requires_public: bool,
-    denies_link_local: bool,
     own: Vec<SocketAddr>,
 }
 
 impl AllowList {
     /// Allows what matches any rule, or everything if there are no rules.
+    ///
+    /// A link-local address needs a rule within its range: neither a host pattern nor `0.0.0.0/0` is enough.
     #[must_use]
     pub fn new(rules: Vec<AllowRule>) -> Self {
         let mut list = Self::default();
@@ -108,13 +109,6 @@ impl AllowList {
             }
         }
         list
-    }
-
-    /// Allows a link-local address only through a rule within its range: neither a host pattern nor `0.0.0.0/0` is enough.
-    #[must_use]
-    pub const fn deny_link_local(mut self, deny: bool) -> Self {
-        self.denies_link_local = deny;
-        self
     }
 
     /// Denies every address that is not globally routable, regardless of the rules.
@@ -140,7 +134,7 @@ impl AllowList {
         }
         self.check_own(address, ip.is_loopback())?;
         let mut matching = self.networks.iter().filter(|network| network.contains(&ip));
-        let (is_allowed, denied) = match LINK_LOCAL.iter().find(|range| self.denies_link_local && range.contains(&ip)) {
+        let (is_allowed, denied) = match LINK_LOCAL.iter().find(|range| range.contains(&ip)) {
             Some(range) => (matching.any(|network| range.contains(network)), Denied::LinkLocal(ip)),
             None => (matching.next().is_some() || self.allows_host(host), Denied::Unlisted(ip.to_string())),
         };
@@ -244,13 +238,12 @@ mod tests {
     fn link_local_addresses_must_be_listed_explicitly() {
         for address in ["169.254.7.7:80", "[::ffff:169.254.7.7]:80", "[fe80::1]:80", "[64:ff9b::a9fe:707]:80", "[fd00:ec2::7]:80"]
         {
-            assert_eq!(list(&[]).check("h", at(address)), Ok(()));
             for rules in [&[][..], &["*"], &["h"], &["0.0.0.0/0", "::/0"], &["169.254.8.0/24"]] {
-                let checked = list(rules).deny_link_local(true).check("h", at(address));
+                let checked = list(rules).check("h", at(address));
                 assert!(matches!(checked, Err(Denied::LinkLocal(_))), "{address} with {rules:?}");
             }
         }
-        assert_eq!(list(&["169.254.7.0/24"]).deny_link_local(true).check("h", at("169.254.7.7:80")), Ok(()));
+        assert_eq!(list(&["169.254.7.0/24"]).check("h", at("169.254.7.7:80")), Ok(()));
     }
 
     #[test]
@@ -277,7 +270,7 @@ mod tests {
     #[test]
     fn the_public_rule_adds_to_the_others_and_the_requirement_overrides_them() {
         let not_public = || Err(Denied::NotPublic("h".to_owned()));
-        let with_rule = list(&["@public", "10.1.0.0/16"]).deny_link_local(true);
+        let with_rule = list(&["@public", "10.1.0.0/16"]);
         let checks =
             |list: &AllowList| ["11.0.0.1:1", "10.1.0.1:1", "10.2.0.1:1", "169.254.7.7:1"].map(|ip| list.check("h", at(ip)));
         assert_eq!(checks(&with_rule), [Ok(()), Ok(()), not_public(), not_public()]);

@@ -75,7 +75,13 @@ export class Broker {
   get = (path) => this.#call("GET", path);
   post = (path, data) => this.#call("POST", path, data);
   createQueue = (name, partitions = 1) => this.post("/queues", { name, partitions, ttl_seconds: 86_400 });
-  subscribe = (queue, name, fields) => this.post(`/queues/${queue}/subscribers`, { name, from: "earliest", ...fields });
+  subscribe = (queue, name, fields = {}) =>
+    this.post(`/queues/${queue}/subscribers`, {
+      name,
+      from: "earliest",
+      ...fields,
+      options: { ...(fields.addresses && { destinations: "any" }), ...fields.options },
+    });
   publish = (queue, values, { topic = "t", ...fields } = {}) =>
     this.post(`/queues/${queue}/messages`, { messages: values.map((value) => ({ topic, value })), ...fields });
 

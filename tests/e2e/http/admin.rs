@@ -121,7 +121,7 @@ fn problems_appear_in_the_overview_until_they_are_fixed() {
 #[test]
 fn queues_and_subscribers_are_changed_in_place() {
     let (broker, http) = start(1);
-    http.post("queues/q/subscribers", json!({"name": "s", "options": {"call-timeout": "1500ms"}}));
+    http.post("queues/q/subscribers", json!({"name": "s", "options": {"call-timeout": "1500ms", "destinations": "any"}}));
     let tail = http.get("queues/q/messages?from=latest");
     for (query, partitions) in [("?dry_run=true", 1), ("", 2)] {
         http.send("PATCH", &format!("queues/q{query}"), json!({"partitions": 2})).ok();

@@ -5,8 +5,9 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use hqueue_json::{NewSubscriber, SeekPreview, SkippedMessages, SubscriberChanges, SubscriberDetails, SubscriberList};
-use hqueue_protocol::generated::TSkippedMessages;
+use hqueue_protocol::generated::{TSkippedMessages, TSubscriberSpec};
 use hqueue_protocol::rpc;
+use hqueue_protocol::text::is_keyword;
 use serde::{Deserialize, Serialize};
 
 use super::extract::{
@@ -16,6 +17,8 @@ use super::invalid_body::Example;
 use crate::api::{BACKWARD_ONLY, DeletionPreview, keeps_waiting_by_default};
 use crate::refusal::Refusal;
 use crate::wire::read_id;
+
+const DESTINATIONS: &str = "destinations";
 
 routes! {
     "/queues/{queue}/subscribers" => get(list_subscribers).post(add_subscriber),
@@ -51,7 +54,13 @@ async fn add_subscriber(
     _: NoQuery,
     JsonBody(body): JsonBody<NewSubscriber>,
 ) -> Result<StatusCode> {
-    let args = rpc::AddSubscriberArgs { queue_name: path.queue.into(), spec: body.into() };
+    let mut spec = TSubscriberSpec::from(body);
+    // Applications pass on the URLs that their customers enter.
+    let options = spec.options.get_or_insert_default();
+    if !options.keys().any(|name| is_keyword(name, DESTINATIONS)) {
+        options.insert(DESTINATIONS.to_owned(), "public".to_owned());
+    }
+    let args = rpc::AddSubscriberArgs { queue_name: path.queue.into(), spec };
     call!(client.subscriptions.add(args))?;
     Ok(StatusCode::CREATED)
 }
