@@ -25,7 +25,7 @@
 //! | `CheckpointUpdater` | 1 while there are checkpoints to write |
 //! | Expiry of registrations, of scanners and of backups | 1 each |
 //! | Recorder of outages and sender of their events, which sleep while no subscriber needs them | 1 each |
-//! | Writer of failed attempts (at most once a second) | 1 for the data directory, and 1 for a shared store |
+//! | Movers of former failed attempts into the history | 1 for the data directory until it is done, and 1 for a shared store |
 //! | Membership, balancer, load reports, and monitoring of the session, the store, the clock and the advertised address | A fixed number |
 //! | Threads of the log, the journal and the ZooKeeper client | A fixed number. Three of them merge the runs of delayed and waiting messages for all queues, and two serve the history |
 

@@ -215,8 +215,8 @@ table! {
          rejects messages is not reported, even if it answers 503 for days.";
     "history" WHAT: HISTORY,
         "Choose how long the attempts and the result of each message are kept. With ttl, they are stored for as long as the \
-         message. With none, the state of a finished message soon becomes unknown. With auto, tasks, Celery and webhooks have \
-         ttl, and other subscribers none.";
+         message. With none, only failures are, and the state of a finished message soon becomes unknown. With auto, tasks, \
+         Celery and webhooks have ttl, and other subscribers none.";
 }
 
 /// `hq-` is reserved, because `hq-id` has another meaning.

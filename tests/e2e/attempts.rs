@@ -1,5 +1,6 @@
 //! `hqueue attempts` and its route.
 
+use std::process::Command;
 use std::time::Duration;
 
 use hqueue_tests::attempts::{attempts, rejection};
@@ -37,8 +38,9 @@ fn attempts_are_found_by_outcome_and_id_and_failures_survive_a_crash() {
     assert_eq!(page, json!({"attempts": [flaky[1]], "more": true, "next_cursor": text(&page["next_cursor"])}));
     assert!(broker.run(&["attempts", "q", "s"]).text().contains("answered 500"));
 
-    let file = broker.data().join("attempts.jsonl");
-    wait("the failures are saved", PATIENCE, || std::fs::read_to_string(&file).is_ok_and(|lines| lines.lines().count() == 2));
+    let mut search = Command::new("grep");
+    search.args(["-rq", "answered 500"]).arg(broker.data().join("queues/q/history"));
+    wait("the failures are saved", PATIENCE, || search.output().unwrap().status.success());
     broker.kill();
     broker.restart();
     assert_eq!(attempts(&broker, &["--outcome", "failed,busy"]), flaky[1..]);
@@ -47,6 +49,26 @@ fn attempts_are_found_by_outcome_and_id_and_failures_survive_a_crash() {
     broker.restart();
     broker.run(&["add_subscriber", "q", "s"]).text();
     assert_eq!(summary(&attempts(&broker, &[])), json!([]));
+}
+
+#[test]
+fn the_failures_of_a_subscriber_without_a_history_keep_their_responses_and_go_with_their_queue() {
+    let receiver = Receiver::start(|_, _| rejection("no account for ann"));
+    let mut broker = Broker::start();
+    broker.create("q", 1);
+    broker.subscribe("q", "s", &receiver.url(), &[("history", "none")]);
+    broker.put("q", 0, &["bad"]);
+    broker.wait_for_no_lag("q", "s");
+    let before = attempts(&broker, &[]);
+    assert!(text(&before[0]["error"]).ends_with("no account for ann"), "{before:?}");
+    broker.stop();
+    broker.restart();
+    assert_eq!(attempts(&broker, &[]), before);
+    broker.run(&["disable", "q"]).text();
+    broker.run(&["drop", "q", "--yes"]).text();
+    let mut search = Command::new("grep");
+    search.args(["-rq", "--exclude-dir=.journal", "no account for ann"]).arg(broker.data());
+    wait("no file has the response", PATIENCE, || search.status().unwrap().code() == Some(1));
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn with_letter(traces: [Option<&str>; 2]) -> Broker {
 fn the_trace_outlasts_the_list_of_attempts() {
     let mut broker = with_letter([Some("earlier"), Some(TRACE)]);
     broker.stop();
-    fs::write(broker.data().join("attempts.jsonl"), "").unwrap();
+    fs::remove_dir_all(broker.data().join("queues/q/history")).unwrap();
     broker.restart();
     let letter = letters(&broker, "q", "s").remove(0);
     assert_eq!(letter["trace"], TRACE);

@@ -215,7 +215,6 @@ fn the_history_keeps_the_causes_and_a_letter_that_was_given_up_names_them() {
 
     drop(worker);
     scene.broker.stop();
-    std::fs::remove_file(scene.broker.data().join("attempts.jsonl")).unwrap();
     scene.security.start(&mut scene.broker);
     scene.reach(&job, "dead");
     scene.assert_job_is_hidden(&job);

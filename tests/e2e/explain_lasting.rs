@@ -32,7 +32,7 @@ fn dropped_and_redriven_letters_are_told_from_deliveries_without_the_list_of_att
     assert!(text(&dropped["calls"][0]["result"]).contains("no stock"), "{dropped}");
 
     broker.stop();
-    std::fs::remove_file(broker.data().join("attempts.jsonl")).unwrap();
+    std::fs::remove_dir_all(broker.data().join("queues/q/history")).unwrap();
     broker.restart();
     let told: Vec<Value> = ids.iter().map(|id| explained(&broker, "q", 0, *id, "s")).collect();
     assert_eq!(told.iter().map(state).collect::<Vec<_>>(), ["below_checkpoint", "letter_gone", "redriven"]);

@@ -31,7 +31,6 @@ fn a_retry_that_succeeded_is_listed_with_its_failure_after_a_restart() {
     assert_eq!(Value::from_iter(before.iter().map(|attempt| attempt["status"].clone())), json!([204, 500]));
 
     broker.stop();
-    std::fs::remove_file(broker.data().join("attempts.jsonl")).unwrap();
     broker.restart();
     broker.wait_for_no_lag("q", "s");
     assert_eq!(attempts(&broker, &["--id", &job]), before);

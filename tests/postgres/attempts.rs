@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{setup, start, wait_until_even};
 
-const COUNT: &str = r"SELECT count(*) FROM hqueue.delayed WHERE substr(key, 1, 9) = '\x000000000000000046'";
+const FORMER_ROWS: &str = r"SELECT count(*) FROM hqueue.delayed WHERE substr(key, 1, 9) = '\x000000000000000046'";
 
 fn listed(broker: &Broker) -> Vec<Value> {
     attempts(broker, &["--outcome", "rejected"])
@@ -26,15 +26,14 @@ fn reject_in_both_partitions(broker: &Broker) -> Vec<Value> {
 }
 
 #[test]
-fn failures_outlast_their_brokers_are_listed_once_and_go_with_their_subscriber() {
+fn failures_outlast_their_brokers_and_are_listed_once() {
     let server = Postgres::start_with(&["fsync = off"]);
     let receiver = Receiver::start(|_, _| rejection("no stock"));
     let [mut killed] = start([&server.url()], SHORT);
     killed.create("q", 2);
-    killed.subscribe("q", "s", &receiver.url(), &[]);
+    killed.subscribe("q", "s", &receiver.url(), &[("history", "none")]);
     let first = reject_in_both_partitions(&killed);
-    server.wait_until(COUNT, &first.len().to_string());
-    // Until the checkpoints are stored, a successor would repeat the calls.
+    // Until the checkpoints are stored, a successor would repeat the calls. The history is stored before them.
     server
         .wait_until(r#"SELECT count(*) FROM hqueue.nodes WHERE path LIKE '%/s' AND position('"number":1' IN payload) > 0"#, "2");
     killed.kill();
@@ -47,19 +46,15 @@ fn failures_outlast_their_brokers_are_listed_once_and_go_with_their_subscriber()
     let mut brokers = [successor, joining];
     wait_until_even(&brokers, "q");
     reject_in_both_partitions(&brokers[0]);
-    // A broker writes only after it has loaded, so both now have one of the first failures.
-    server.wait_until(COUNT, &(first.len() + 2).to_string());
     assert_eq!(listed(&brokers[1]).len(), first.len() + 2);
 
     let all = reject_in_both_partitions(&brokers[0]);
     brokers[0].stop();
     wait("a handover loses none", PATIENCE, || listed(&brokers[1]) == all);
-    brokers[1].run(&["delete_subscriber", "q", "s", "--yes"]).text();
-    server.wait_until(COUNT, "0");
 }
 
 #[test]
-fn the_file_of_an_earlier_release_is_copied_and_stored_rows_are_read() {
+fn former_rows_are_moved_into_the_history() {
     let server = Postgres::start_with(&["fsync = off"]);
     let receiver = Receiver::start(|_, _| rejection("no stock"));
     let [mut broker] = start([&server.url()], SESSION);
@@ -67,19 +62,18 @@ fn the_file_of_an_earlier_release_is_copied_and_stored_rows_are_read() {
     broker.subscribe("q", "s", &receiver.url(), &[]);
     let rejected = reject_in_both_partitions(&broker);
     broker.stop();
-    server.sql(&COUNT.replace("SELECT count(*)", "DELETE"));
     server.sql(include_str!("../compat/fixtures/failures/v1.sql"));
 
     broker.restart();
-    server.wait_until(&format!("{COUNT} AND position('deleted' IN value) > 0"), "0");
-    server.wait_until(COUNT, "3");
+    server.wait_until(FORMER_ROWS, "0");
+    broker.stop();
+    broker.restart();
+    wait_until_even(std::slice::from_ref(&broker), "q");
     assert_eq!(listed(&broker), rejected);
     let failed = attempts(&broker, &["--outcome", "failed"]);
     let shown: Vec<_> = failed.iter().map(|one| json!([one["id"], one["attempt"], one["status"], one["error"]])).collect();
     assert_eq!(shown, [json!(["1699999999000:3", 2, 500, "out of stock"])]);
-    broker.run(&["disable", "q"]).text();
-    broker.run(&["drop", "q", "--yes"]).text();
-    server.wait_until(COUNT, "0");
+    assert_eq!(failed[0]["trace"], "at line 7");
 }
 
 #[test]

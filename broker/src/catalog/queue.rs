@@ -23,7 +23,7 @@ use crate::delayed::Scheduler;
 use crate::memory::{Budget, ReleaseBudget, Tenant};
 use crate::partition::{CommitWaiters, TopicFilter, number_after};
 use crate::refusal::Refusal;
-use crate::subscription::{FailureRows, Journal, RecordTable, Subscription, SubscriptionWorker, TASK_SUBSCRIBER, Unread};
+use crate::subscription::{Journal, RecordTable, Subscription, SubscriptionWorker, TASK_SUBSCRIBER, Unread};
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
@@ -63,8 +63,6 @@ pub struct Queue {
     pub history: Option<Arc<Journal>>,
     /// The partitions for which every subscriber has been read from the metadata, in ascending order.
     pub started_partitions: RwLock<Vec<i16>>,
-    /// Used only if partitions can move.
-    pub failure_rows: FailureRows,
     pub ownership: Arc<Ownership>,
     pub delayed: Arc<Scheduler>,
     pub inbox: Arc<Inbox>,
@@ -110,7 +108,6 @@ impl Queue {
             started_partitions: RwLock::default(),
             letters: is_dead_letter_queue(name.as_str()).then(Arc::default),
             unread: Arc::new(Unread::new(Arc::clone(&store), name.dead_letter_of().is_some())),
-            failure_rows: FailureRows::new(record.uid, Arc::clone(&records), Arc::clone(&ownership)),
             records,
             delayed: Arc::new(Scheduler::new(
                 name.clone(),

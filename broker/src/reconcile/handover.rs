@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::catalog::{Change, Queue};
 use crate::cluster::{Cluster, release};
-use crate::subscription::{CheckpointUpdater, Checkpointed, Failures, SubscriptionWorker};
+use crate::subscription::{CheckpointUpdater, Checkpointed, SubscriptionWorker};
 
 /// How long all subscribers of a partition pause for the calls of some. It is also the time for the checkpoints that only spare the
 /// next owner some reading. Most calls end sooner, and most of a pause of 2 s is left for the next owner's start.
@@ -50,7 +50,6 @@ pub(super) struct Handover<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) store: &'a dyn StoreAdmin,
     pub(super) checkpoints: &'a Arc<CheckpointUpdater>,
-    pub(super) failures: &'a Failures,
 }
 
 impl Handover<'_> {
@@ -155,8 +154,6 @@ impl Handover<'_> {
             worker.checkpoint_state().detach();
             worker.close();
         }
-        // The failures that this does not store are still in this broker's memory and file.
-        let _ = timeout(PATIENCE, self.queue.failure_rows.hand_over(partition, self.failures)).await;
         if let Err(error) = self.queue.store.release(partition).await {
             tracing::warn!(queue, partition, "handed over, but the next owner has to search for the last messages: {error}");
         }

@@ -23,6 +23,7 @@
 
 mod checkpoint;
 mod exclusive;
+mod former_failures;
 mod former_owners;
 mod handover;
 mod holders;
@@ -33,7 +34,6 @@ mod passed;
 mod queue;
 mod session;
 mod store_health;
-mod stored_failures;
 mod subscriber;
 mod subscribers;
 mod suspension;
@@ -45,6 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use exclusive::truncate_shared;
+pub use former_failures::FAILURES_FILE;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use handover::Reason;
@@ -141,14 +142,7 @@ impl Reconciler {
     }
 
     fn partitions<'a>(&'a self, queue: &'a crate::catalog::Queue) -> Partitions<'a> {
-        Partitions::new(
-            queue,
-            &self.placement,
-            &self.lease,
-            &*self.store,
-            &self.subscriptions.checkpoints,
-            &self.subscriptions.calls.failures,
-        )
+        Partitions::new(queue, &self.placement, &self.lease, &*self.store, &self.subscriptions.checkpoints)
     }
 
     fn watched(&self) -> Watched {

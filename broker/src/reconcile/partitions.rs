@@ -16,7 +16,7 @@ use crate::catalog::{Change, Queue, store_spec};
 use crate::cluster::{Claimed, Claims, Cluster, Lease, release};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
-use crate::subscription::{CheckpointUpdater, Failures};
+use crate::subscription::CheckpointUpdater;
 
 /// Partitions, each with its owner node.
 type Owners = Vec<(i16, Option<Node>)>;
@@ -27,7 +27,6 @@ pub(super) struct Partitions<'a> {
     lease: &'a Lease,
     store: &'a dyn StoreAdmin,
     checkpoints: &'a Arc<CheckpointUpdater>,
-    failures: &'a Failures,
 }
 
 impl<'a> Partitions<'a> {
@@ -37,9 +36,8 @@ impl<'a> Partitions<'a> {
         lease: &'a Lease,
         store: &'a dyn StoreAdmin,
         checkpoints: &'a Arc<CheckpointUpdater>,
-        failures: &'a Failures,
     ) -> Self {
-        Self { queue, placement, lease, store, checkpoints, failures }
+        Self { queue, placement, lease, store, checkpoints }
     }
 
     /// Returns the partitions whose subscriptions run or are suspended here, in ascending order, and the first error of the claims.
@@ -97,7 +95,6 @@ impl<'a> Partitions<'a> {
         queue.delayed.configure(&store_spec(name, &record), former_cutoff_ms, record.dedup_window_ms(), outcome.0.len());
         if (0..queue.partitions()).zip(&before).any(|(p, before)| queue.ownership.claim_of(p) != *before) {
             queue.delayed.discover();
-            self.failures.store_outdated.notify_one();
         }
         let subscriptions = queue.subscriptions();
         for (p, _) in (0..queue.partitions()).zip(before).filter(|(p, before)| queue.ownership.claim_of(*p) != *before) {
@@ -118,7 +115,7 @@ impl<'a> Partitions<'a> {
     }
 
     const fn handover(&self, cluster: &'a Cluster) -> Handover<'a> {
-        Handover { queue: self.queue, cluster, store: self.store, checkpoints: self.checkpoints, failures: self.failures }
+        Handover { queue: self.queue, cluster, store: self.store, checkpoints: self.checkpoints }
     }
 
     pub(super) async fn prepare_stop(&self) {
@@ -253,7 +250,6 @@ impl<'a> Partitions<'a> {
         suspension::compare_log(queue, partition, &known);
         queue.delayed.invalidate(partition);
         queue.records.on_partition_gained(partition);
-        queue.failure_rows.on_partition_gained(partition);
         if let Some(letters) = &queue.letters {
             letters.reload(&queue.store).await?;
         }

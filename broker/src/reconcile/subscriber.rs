@@ -1,7 +1,6 @@
 //! Makes one running subscription match its record, registrations and checkpoints.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -24,7 +23,9 @@ use crate::partition::TopicFilter;
 use crate::placement::Placement;
 use crate::problem::Kind;
 use crate::refusal::Refusal;
-use crate::subscription::{EndpointSpec, QueueParts, ResumeVia, Retention, SubscriberKey, Subscription, Takes, always_holds};
+use crate::subscription::{
+    EndpointSpec, QueueParts, Recipient, ResumeVia, Retention, SubscriberKey, Subscription, Takes, always_holds,
+};
 use crate::time::Moment;
 use crate::webhook::{Secrets, WebhookTarget};
 
@@ -71,7 +72,6 @@ impl Retention for Weak<Queue> {
 fn parts_of(queue: &Arc<Queue>) -> QueueParts {
     QueueParts {
         name: queue.name.as_str().to_owned(),
-        uid: queue.uid,
         store: Arc::clone(&queue.store),
         retention: Arc::new(Arc::downgrade(queue)),
         waiters: Arc::clone(&queue.waiters),
@@ -169,7 +169,7 @@ impl<'a> Subscriber<'a> {
             unapplied_options(self.queue.name.as_str(), &self.name, &stored.consumer_options, &stored.options)
         });
         let last_resume = stored.as_ref().and_then(|stored| stored.last_resume).unwrap_or(0);
-        let origin = stored.as_ref().map(|stored| (stored.created, stored.has_first_match()));
+        let recipient = stored.as_ref().map(Recipient::new);
         let notifications = stored.as_ref().map(|stored| stored.notifications.clone());
         let mut record = stored;
         self.is_inherited |= listed.is_inherited;
@@ -206,9 +206,9 @@ impl<'a> Subscriber<'a> {
         let members = self.registrations.members(&mut self.faults);
         self.watched.end();
         let retained = record.retained_topics.take();
-        let subscription = self.subscription_for(&record, origin.map(|(created, _)| created));
-        if let Some((_, has_first_match)) = origin {
-            subscription.reporter().has_first_match.store(has_first_match, Relaxed);
+        let subscription = self.subscription_for(&record, recipient.as_ref().map(|recipient| recipient.created));
+        if let Some(recipient) = recipient {
+            *subscription.reporter().recipient.lock() = Arc::new(recipient);
         }
         subscription.reporter().stored_notice.set(notice);
         subscription.reporter().passed_notice.set(passed);
@@ -422,14 +422,14 @@ impl<'a> Subscriber<'a> {
             }
             None => Ok(Secrets::default()),
         };
-        let endpoint = |address: &String| {
+        let endpoint = |(address, displayed): (&String, String)| {
             if !is_webhook(address) {
                 return Ok((EndpointSpec::fixed(address.clone()), None));
             }
-            let target = WebhookTarget::resolve(address, secrets.as_ref()?, self.queue.uid)?;
+            let target = WebhookTarget::resolve(address, displayed, secrets.as_ref()?, self.queue.uid)?;
             Ok((EndpointSpec::webhook(target), None))
         };
-        let endpoints: Result<_, String> = record.addresses.iter().map(endpoint).collect();
+        let endpoints: Result<_, String> = record.addresses.iter().zip(record.displayed_addresses()).map(endpoint).collect();
         Ok(endpoints.map_err(|fault| self.faults.insert(paths::subscriber(queue, &self.name), fault)).unwrap_or_default())
     }
 

@@ -227,7 +227,6 @@ impl<'a> Subscribers<'a> {
                 passes.push(async move { (name, subscriber.reconcile(listed).await, subscriber) });
             } else if let Some(subscription) = self.remove(&name) {
                 subscription.forget();
-                subscription.reporter().calls.forget();
                 self.parent.scope.spawn(drain(subscription));
             }
         }

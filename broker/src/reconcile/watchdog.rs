@@ -38,6 +38,7 @@ pub(super) async fn run(registry: Arc<QueueRegistry>) {
         letters.check(&queues).await;
         registry.has_retries.notify_one();
         for queue in queues {
+            registry.recount_letters(&queue).await;
             for subscription in queue.subscriptions() {
                 check(&queue, &subscription).await;
                 tokio::task::coop::consume_budget().await;

@@ -56,7 +56,6 @@ pub struct Services {
     pub context: Arc<Context>,
     pub api: Arc<Api>,
     pub reconciler: Arc<Reconciler>,
-    pub calls: Arc<CallLog>,
     attached: Arc<AttachedConsumers>,
     notifier: Arc<Notifier>,
 }
@@ -95,7 +94,7 @@ impl Services {
             budget: Arc::clone(&memory.deliveries),
             task_rows: memory.budget(Use::TaskFigures),
             history: memory.budget(Use::JobHistory),
-            calls: Arc::clone(&calls),
+            calls,
             transports: Arc::new(Network { dial: push, proxy: proxy.clone(), attached: Arc::clone(&attached) }),
             attached: Arc::clone(&attached),
             reservations: Reservations::start(Arc::clone(metadata.coordinator()), scope),
@@ -136,7 +135,7 @@ impl Services {
         });
         let api = Arc::new(Api::new(&context, memory, allow, Arc::clone(&attached)));
         let notifier = Notifier::start(&api, &context, watchlists);
-        Ok(Self { context, api, reconciler, calls, attached, notifier })
+        Ok(Self { context, api, reconciler, attached, notifier })
     }
 
     /// Builds the server of the Thrift port.

@@ -6,10 +6,36 @@ use std::sync::Arc;
 
 use hqueue_coordination::BoxFuture;
 use hqueue_delivery::{Topic, TopicId};
+use hqueue_metadata::SubscriberRecord;
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
 use crate::time::Moment;
+
+/// What decides whether a letter with a subscriber's name is its own, by the rule in `catalog/letter_owner.rs`. The default owns all.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Recipient {
+    pub created: i64,
+    pub topics: Vec<Vec<u8>>,
+    pub filter: Filter,
+    pub has_first_match: bool,
+}
+
+impl Recipient {
+    pub fn new(record: &SubscriberRecord) -> Self {
+        Self {
+            created: record.created,
+            topics: record.topics.clone(),
+            filter: record.options.filter.clone(),
+            has_first_match: record.has_first_match(),
+        }
+    }
+
+    pub fn is_selective(&self) -> bool {
+        !self.topics.is_empty() || !self.filter.is_empty()
+    }
+}
 
 /// A message that could not be consumed, with the reason.
 #[derive(Clone, Debug)]

@@ -83,16 +83,18 @@ pub use endpoint::{Owners, Reservations};
 pub use flow::{Amounts, Loan, Supply};
 pub use health::Evidence;
 pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};
-pub use letter::{DeadLetter, DeadLetterBox, LetterCounts, Resolution, RetryLoad};
+pub use letter::{DeadLetter, DeadLetterBox, LetterCounts, Recipient, Resolution, RetryLoad};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
-pub use records::{FailureRows, Janitor, RecordTable};
+pub use records::{Janitor, RecordTable};
 pub use repair::clear_damaged_records;
 pub use report::{
-    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, Failures, FoundJobs, InFlightCall, Job, Jobs,
-    LogEntry, Mover, Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
+    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FoundJobs, InFlightCall, Job, Jobs, LogEntry, Mover,
+    Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
 };
-pub use report::{AttemptCursor, Journal, MAX_TASK_ROWS, StandingDoubt, StoredPast, TaskRow, Trace, Traces, keep_newest};
+pub use report::{
+    AttemptCursor, Journal, MAX_TASK_ROWS, StandingDoubt, StoredPast, SubscriberId, TaskRow, Trace, Traces, keep_newest,
+};
 pub use resumes::ResumeVia;
 pub use status::{Status, SubscriptionState};
 pub use subscription::{Subscription, TASK_SUBSCRIBER, is_for_workers};

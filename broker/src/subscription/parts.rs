@@ -46,7 +46,6 @@ pub struct BrokerParts {
 #[derive(Clone, Debug)]
 pub struct QueueParts {
     pub name: String,
-    pub uid: uuid::Uuid,
     pub store: Arc<dyn QueueStore>,
     pub retention: Arc<dyn Retention>,
     pub waiters: Arc<CommitWaiters>,

@@ -64,7 +64,7 @@ impl Subscription {
     pub fn new(broker: &BrokerParts, queue: QueueParts, name: &str, record: SubscriberRecord, filter: TopicFilter) -> Self {
         let gate =
             Gate::new(Arc::clone(&queue.ownership), Arc::clone(&queue.disabled), broker.hold_delivery, broker.scope.stop.clone());
-        let calls = Calls::new(&broker.calls, queue.history.clone(), (queue.uid, name.into()));
+        let calls = Calls::new(&broker.calls, queue.history.clone(), name.into());
         let reporter = Reporter::new(queue.name.clone(), name.to_owned(), calls);
         if name == TASK_SUBSCRIBER && record.addresses.is_empty() {
             reporter.tasks.enable(&broker.task_rows);

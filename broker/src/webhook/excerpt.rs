@@ -46,7 +46,7 @@ fn mask(body: &[u8], secrets: &[String]) -> Vec<u8> {
     out
 }
 
-/// The error as the history stores it. It still has its causes, so it is not fit for the log.
+/// The error without the response. It still has its causes, so it is not fit for the log.
 pub fn without_excerpt(error: &str) -> &str {
     split_excerpt(error).0
 }

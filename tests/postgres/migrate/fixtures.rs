@@ -20,7 +20,7 @@ fn move_fixture(dir: &Path) -> Setup {
     fs::rename(dir.join("data"), &old).unwrap();
     let done = Command::new(hqueue()).args(words(&old, &url)).envs(clock_at(read_expected(dir).1)).output().unwrap();
     assert!(done.status.success(), "{done:?}");
-    // The history of failed attempts is local to each broker. The lock file tells the directory from a part of a backup.
+    // The broker moves this file into the history. The lock file tells the directory from a part of a backup.
     if old.join("attempts.jsonl").exists() {
         fs::create_dir(dir.join("data")).unwrap();
         fs::copy(old.join("attempts.jsonl"), dir.join("data/attempts.jsonl")).unwrap();

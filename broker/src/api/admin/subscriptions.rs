@@ -329,8 +329,7 @@ impl SubscriptionAdmin {
         let timed_out = |_| Refusal::busy(format!("subscriber {name} of queue {} has not stopped yet: try again", queue.name));
         let removed = tokio::time::timeout(DELETE_TIMEOUT, queue.inbox.request_stop(name)).await.map_err(timed_out)?;
         let Some(subscription) = removed else { return Ok(false) };
-        drain(Arc::clone(&subscription)).await;
-        subscription.reporter().calls.forget();
+        drain(subscription).await;
         Ok(true)
     }
 }

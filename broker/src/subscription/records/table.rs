@@ -38,7 +38,7 @@ pub struct RecordTable {
 
 /// A partition from its acquisition to the next error. No one else has changed its rows during that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Lease {
+pub struct Lease {
     partition: i16,
     number: u64,
 }
@@ -98,7 +98,7 @@ impl RecordTable {
         self.may_have_rows.store(true, Relaxed);
     }
 
-    pub(super) async fn partitions_with_rows(&self) -> Result<Vec<i16>, StoreError> {
+    pub async fn partitions_with_rows(&self) -> Result<Vec<i16>, StoreError> {
         let Some(table) = &self.table else { return Ok(Vec::new()) };
         let _in_use = self.in_use.read().await;
         table.partitions().await
@@ -110,7 +110,7 @@ impl RecordTable {
         Ok(partitions)
     }
 
-    pub(super) async fn acquire(&self, partition: i16) -> Result<Lease, StoreError> {
+    pub async fn acquire(&self, partition: i16) -> Result<Lease, StoreError> {
         // A former owner must not take the rows back from its successor.
         if self.ownership.owned(partition).is_none() {
             return Err(StoreError::NotHeld { partition, reason: "it has been handed over" });
@@ -136,7 +136,7 @@ impl RecordTable {
         Ok(lease)
     }
 
-    pub(super) async fn scan(&self, lease: Lease, keys: Range<Bytes>, limit: usize) -> Result<Vec<Row>, StoreError> {
+    pub async fn scan(&self, lease: Lease, keys: Range<Bytes>, limit: usize) -> Result<Vec<Row>, StoreError> {
         self.read(lease, |table| table.scan(lease.partition, keys, limit)).await
     }
 
@@ -159,7 +159,7 @@ impl RecordTable {
     }
 
     /// Applies the changes atomically, together with those that other subscribers have submitted in the meantime.
-    pub(super) async fn write(&self, lease: Lease, changes: Vec<Change>) -> Result<(), StoreError> {
+    pub async fn write(&self, lease: Lease, changes: Vec<Change>) -> Result<(), StoreError> {
         let state = self.partition(lease.partition);
         let (done, mut result) = oneshot::channel();
         state.waiting.lock().push(Write { lease, changes, done });

@@ -1,4 +1,4 @@
-//! A call as `hqueue attempts` lists it. Its JSON is stored in the data directory and in a shared store, and sent between brokers.
+//! A call as `hqueue attempts` lists it. Its JSON is sent between brokers, and is the stored form in `reconcile/former_failures.rs`.
 
 use std::cmp::Reverse;
 use std::fmt;

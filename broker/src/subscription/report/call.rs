@@ -40,7 +40,7 @@ pub struct Call {
     pub is_redelivery: bool,
     /// Set if the call is listed as an attempt.
     pub details: Option<Details>,
-    /// The stack trace of a failure. The log of recent calls does not keep it, and adds it from the failures when it is read.
+    /// The stack trace of a failure. The log of recent calls does not keep it.
     pub trace: Option<String>,
 }
 
@@ -247,7 +247,7 @@ impl Call {
             is_redelivery: self.is_redelivery,
             topic: details.topic.as_deref().map(str::to_owned),
             found: None,
-            trace: None,
+            trace: self.trace.clone(),
             is_cut_off: self.is_cut_off(),
             ends_search: false,
         })

@@ -4,14 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::attempt::{Attempt, AttemptFilter, AttemptOutcome, keep_newest};
 use super::call::{Call, short};
 use super::entry::{LogEntry, ORDERS_PER_MS, What};
-use super::failures::{FailedCall, Failures, HeldTrace, SubscriberKey};
+use super::failures::{Failures, HeldTrace};
 use super::history::{Journal, Noted, SubscriberId, Thinning, Unstored, list_calls};
 use super::recent::{MAX_CALL_RUNS, Recent};
 use crate::refusal::Refusal;
@@ -19,11 +22,20 @@ use crate::time::Moment;
 
 /// The most events of one message that are taken from memory.
 const MAX_REPORTED: usize = 100;
+/// The history gets this many stack traces of a subscriber per interval. Those of a flood are mostly alike, and would take ten times
+/// the space of their messages.
+const STORED_TRACES: u32 = 200;
+const TRACE_INTERVAL: Duration = Duration::from_secs(600);
+/// The failures of a partition that a new owner reads. The memory for all partitions has room for a few times as many.
+const RECALLED: usize = 1000;
+/// A broker may take thousands of subscriptions over at once, and has to leave the store's connections to puts.
+const CONCURRENT_RECALLS: usize = 4;
 
 /// What the subscriptions of a broker share.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct CallLog {
-    pub failures: Arc<Failures>,
+    failures: Failures,
+    recalls: Semaphore,
     state: Mutex<State>,
     lives: AtomicU64,
 }
@@ -38,7 +50,12 @@ struct State {
 impl CallLog {
     #[must_use]
     pub fn new(failure_bytes: usize) -> Self {
-        Self { failures: Arc::new(Failures::new(failure_bytes)), ..Self::default() }
+        Self {
+            failures: Failures::new(failure_bytes),
+            recalls: Semaphore::new(CONCURRENT_RECALLS),
+            state: Mutex::default(),
+            lives: AtomicU64::default(),
+        }
     }
 }
 
@@ -52,13 +69,14 @@ pub struct Calls {
     last_order: AtomicI64,
     /// Distinguishes this subscription from earlier ones of its name.
     life: u64,
-    subscriber: SubscriberKey,
+    subscriber: Arc<str>,
     created: Mutex<Option<i64>>,
+    stored_traces: LogGate,
 }
 
 impl Calls {
     #[must_use]
-    pub fn new(log: &Arc<CallLog>, journal: Option<Arc<Journal>>, subscriber: SubscriberKey) -> Self {
+    pub fn new(log: &Arc<CallLog>, journal: Option<Arc<Journal>>, subscriber: Arc<str>) -> Self {
         Self {
             log: Arc::clone(log),
             journal,
@@ -67,6 +85,7 @@ impl Calls {
             life: log.lives.fetch_add(1, Relaxed),
             subscriber,
             created: Mutex::default(),
+            stored_traces: LogGate::new(TRACE_INTERVAL),
         }
     }
 
@@ -77,11 +96,15 @@ impl Calls {
     }
 
     pub fn set_created(&self, created: i64) {
-        *self.created.lock() = Some(created);
+        let former = self.created.lock().replace(created);
+        // Another broker may have deleted the subscriber and added one of its name, between two readings of the record.
+        if former.is_some_and(|former| former != created) {
+            self.forget();
+        }
     }
 
     pub fn id(&self) -> SubscriberId {
-        SubscriberId::new(&self.subscriber.1, self.created().unwrap_or(0))
+        SubscriberId::new(&self.subscriber, self.created().unwrap_or(0))
     }
 
     pub fn set_keeps_history(&self, keeps_history: bool) {
@@ -103,31 +126,62 @@ impl Calls {
 
     /// `at` may be earlier than the entries before it, because the requests of a call are noted when it ends.
     pub fn note_at(&self, partition: i16, mut what: What, at: Moment) {
+        let mut is_stored = self.keeps_history();
+        let mut trace = None;
         match &mut what {
-            What::Call(call) if !call.is_delivered() && !call.is_cut_off() => self.note_failure(partition, call, at),
+            What::Call(call) if !call.is_delivered() && !call.is_cut_off() => {
+                trace = self.note_failure(partition, call, at);
+                is_stored = true;
+            }
             What::Buried { error, .. } => *error = short(error),
             _ => {}
         }
-        let journal = self.journal.as_ref().filter(|_| self.keeps_history.load(Relaxed) && what.is_evidence());
         let mut state = self.log.state.lock();
         let order = at.0.saturating_mul(ORDERS_PER_MS).max(state.last_order.saturating_add(1));
         state.last_order = order;
-        if let Some(journal) = journal
+        if let Some(journal) = self.journal.as_ref().filter(|_| what.is_evidence())
             && let subscriber = self.id()
             && state.thinning.admits(subscriber, partition, &what)
-            && journal.add(Noted { partition, subscriber, entry: LogEntry { at, order, what: copy_to_store(&mut what) } })
+            && is_stored
         {
-            self.last_order.store(order, Relaxed);
+            let trace = trace.filter(|_| self.stored_traces.pass_up_to(STORED_TRACES).is_some());
+            if journal.add(Noted { partition, subscriber, entry: LogEntry { at, order, what: copy_to_store(&mut what, trace) } })
+            {
+                self.last_order.store(order, Relaxed);
+            }
         }
         state.recent.push(self.life, partition, LogEntry { at, order, what });
     }
 
-    fn note_failure(&self, partition: i16, call: &mut Call, at: Moment) {
+    /// Takes the stack trace out of the call.
+    fn note_failure(&self, partition: i16, call: &mut Call, at: Moment) -> Option<String> {
         call.leave_out_untried();
-        let trace = call.trace.take();
         if let Some(attempt) = call.to_attempt(partition, at) {
-            self.log.failures.add(&self.subscriber, self.created(), Attempt { trace, ..attempt });
+            self.log.failures.add(self.life, attempt);
         }
+        call.trace.take()
+    }
+
+    /// Reads the failures that a former owner of the partition has stored. If that fails, their errors are missing until they recur.
+    pub async fn recall(&self, partition: i16) {
+        let Some(journal) = &self.journal else { return };
+        let _permit = self.log.recalls.acquire().await;
+        let filter = AttemptFilter {
+            outcomes: vec![AttemptOutcome::Failed, AttemptOutcome::Rejected, AttemptOutcome::Busy],
+            partition: Some(partition),
+            is_cut_off: Some(false),
+            ..AttemptFilter::default()
+        };
+        let mut stored = Vec::new();
+        if list_calls(journal, self.id(), vec![partition], &filter, RECALLED, &mut stored).await.is_ok() {
+            stored.retain(|attempt| !attempt.ends_search);
+            self.remember(stored);
+        }
+    }
+
+    /// Makes failures that are in the history known to delivery.
+    pub fn remember(&self, stored: Vec<Attempt>) {
+        self.log.failures.recall(self.life, stored);
     }
 
     /// What has been noted so far and has yet to be stored.
@@ -145,20 +199,20 @@ impl Calls {
     /// The events of a message, oldest first: those in memory together with these stored ones.
     #[must_use]
     pub fn of(&self, partition: i16, id: MessageId, stored: &[LogEntry]) -> Vec<LogEntry> {
-        let mut events: BTreeMap<i64, LogEntry> = stored.iter().map(|entry| (entry.order, entry.clone())).collect();
+        // An imported failure may repeat an entry, with more detail.
+        let mut stored = stored.to_vec();
+        stored.sort_by_key(|entry| entry.what.heap_bytes());
+        let mut events: BTreeMap<i64, LogEntry> = stored.into_iter().map(|entry| (entry.order, entry)).collect();
         let state = self.log.state.lock();
         let recent = state.recent.newest_first(&self.life).filter(|(of, entry)| *of == partition && entry.what.touches(id));
         for (_, entry) in recent.take(MAX_REPORTED) {
-            let known = events.entry(entry.order).or_insert_with(|| entry.clone());
-            // The stored call has the exact ids, and the one in memory has the whole error.
-            if let (What::Call(known), What::Call(call)) = (&mut known.what, &entry.what) {
-                known.result.clone_from(&call.result);
-            }
+            // A stored call has the exact ids.
+            events.entry(entry.order).or_insert_with(|| entry.clone());
         }
         drop(state);
         let mut events: Vec<LogEntry> = events.into_values().collect();
         let filter = AttemptFilter { partition: Some(partition), id: Some(id.into()), ..AttemptFilter::default() };
-        for attempt in self.log.failures.find(&self.subscriber, self.created(), &filter, MAX_REPORTED) {
+        for attempt in self.log.failures.find(self.life, &filter, MAX_REPORTED) {
             add_failure(&mut events, attempt);
         }
         drop_repeated_reports(&mut events, id);
@@ -174,19 +228,19 @@ impl Calls {
     /// Those calls themselves, without their stack traces.
     #[must_use]
     pub fn last_failures(&self, messages: &BTreeSet<(i16, MessageId)>) -> BTreeMap<(i16, MessageId), Attempt> {
-        self.log.failures.last_failures(&self.subscriber, self.created(), messages)
+        self.log.failures.last_failures(self.life, messages)
     }
 
     /// The last failure of each wanted message that has one, with its stack trace. A busy reply is not a failure.
     #[must_use]
     pub fn last_failed_runs(&self, partition: i16, is_wanted: impl Fn(MessageId) -> bool) -> BTreeMap<MessageId, Attempt> {
-        self.log.failures.last_failed_runs(&self.subscriber, self.created(), partition, is_wanted)
+        self.log.failures.last_failed_runs(self.life, partition, is_wanted)
     }
 
     /// The stack trace of a message's last failure, if it is still known.
     #[must_use]
     pub fn last_trace(&self, partition: i16, id: MessageId) -> Option<String> {
-        self.log.failures.last_trace(&self.subscriber, self.created(), partition, id)
+        self.log.failures.last_trace(self.life, partition, id)
     }
 
     /// Keeps that trace from being evicted, if there is room.
@@ -196,10 +250,9 @@ impl Calls {
     }
 
     /// The newest `limit` matching failures in memory, followed by about as many successes and calls that were cut off.
-    #[must_use]
-    pub fn attempts(&self, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
-        // Copies from other brokers are not in the order of their times.
-        let mut attempts = self.log.failures.find(&self.subscriber, self.created(), filter, usize::MAX);
+    fn attempts(&self, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
+        // The clock may have stepped back between two failures.
+        let mut attempts = self.log.failures.find(self.life, filter, usize::MAX);
         keep_newest(&mut attempts, limit);
         let enough = attempts.len() + limit;
         let state = self.log.state.lock();
@@ -230,40 +283,29 @@ impl Calls {
         Ok(attempts)
     }
 
-    /// Adds a failure of a call that another broker has made.
-    pub fn add_copy(&self, attempt: Attempt) {
-        let (queue, subscriber) = &self.subscriber;
-        self.log.failures.add_copy(FailedCall {
-            queue: *queue,
-            subscriber: subscriber.to_string(),
-            subscriber_created: self.created(),
-            attempt,
-        });
-    }
-
-    /// Discards the failures of a deleted subscriber, whose name may be reused.
-    pub fn forget(&self) {
-        self.log.failures.forget(&self.subscriber);
+    fn forget(&self) {
+        self.log.failures.remove(self.life);
+        self.log.state.lock().recent.remove(self.life);
     }
 }
 
 impl Drop for Calls {
     fn drop(&mut self) {
-        self.log.state.lock().recent.remove(self.life);
+        self.forget();
     }
 }
 
 /// The history needs no gaps, and memory keeps no long list of runs, so neither list of a large call is copied.
-fn copy_to_store(what: &mut What) -> What {
+fn copy_to_store(what: &mut What, trace: Option<String>) -> What {
     let What::Call(call) = what else { return what.clone() };
     let gaps = std::mem::take(&mut call.gaps);
     let ids = if call.ids.len() > MAX_CALL_RUNS { std::mem::take(&mut call.ids) } else { call.ids.clone() };
-    let stored = Call { ids, ..call.clone() };
+    let stored = Call { ids, trace, ..call.clone() };
     call.gaps = gaps;
     What::Call(stored)
 }
 
-/// Gives a failed call its stack trace and its whole error, or adds it if nothing else has kept it.
+/// Gives a failed call its stack trace, or adds it if nothing else has kept it.
 fn add_failure(events: &mut Vec<LogEntry>, attempt: Attempt) {
     let at = Moment(attempt.ended_ms);
     let same = events.iter_mut().find_map(|event| match &mut event.what {
@@ -271,8 +313,7 @@ fn add_failure(events: &mut Vec<LogEntry>, attempt: Attempt) {
         _ => None,
     });
     if let Some(call) = same {
-        call.result.set_error(attempt.error);
-        call.trace = attempt.trace;
+        call.trace = attempt.trace.or_else(|| call.trace.take());
         return;
     }
     let order = at.0.saturating_mul(ORDERS_PER_MS);

@@ -94,11 +94,11 @@ impl What {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        let error = match self {
-            Self::Call(call) => call.result.error().unwrap_or_default(),
-            Self::Buried { error, .. } => error,
-            _ => "",
+        let text = match self {
+            Self::Call(call) => call.result.error().map_or(0, str::len) + call.trace.as_ref().map_or(0, String::len),
+            Self::Buried { error, .. } => error.len(),
+            _ => 0,
         };
-        error.len() + self.ranges() * size_of::<std::ops::RangeInclusive<MessageId>>()
+        text + self.ranges() * size_of::<std::ops::RangeInclusive<MessageId>>()
     }
 }

@@ -1,4 +1,6 @@
-//! The attempts that did not succeed. They have memory of their own, so that successful calls never displace them.
+//! The latest unsuccessful calls of a broker. They have memory of their own, so that successful calls never displace them.
+//!
+//! Delivery looks here for the error and the stack trace of a message, because it cannot wait for the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,11 +8,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::key::key_hash;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
-use uuid::Uuid;
 
 use super::attempt::{Attempt, AttemptFilter, AttemptOutcome};
 use super::fair_log::FairLog;
@@ -22,48 +20,19 @@ const TRACE_SHARE: usize = 4;
 /// The same for the traces of dead letters that are not stored yet. It is enough for a burst of several hundred.
 const HELD_SHARE: usize = 2;
 
-/// The uid of a queue, and the name of a subscriber.
-pub type SubscriberKey = (Uuid, Arc<str>);
-
-#[derive(Debug, Serialize, Deserialize)]
-pub struct FailedCall {
-    pub queue: Uuid,
-    pub subscriber: String,
-    /// The field `created` of the subscriber's record. A failure without it is listed for every subscriber of that name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub subscriber_created: Option<i64>,
-    pub attempt: Attempt,
-}
-
-impl FailedCall {
-    /// Part of its key in a shared store.
-    fn stable_hash(&self) -> u64 {
-        key_hash(format!("{} {} {}", self.subscriber, MessageId::from(self.attempt.first), self.attempt.number).as_bytes())
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
-    /// This broker has made the call, and keeps it in its file.
-    Own,
-    /// It was loaded from a shared store.
-    Copy,
-}
-
 /// A failure in memory, which may lose its trace before it is evicted.
 #[derive(Debug)]
-pub struct Kept {
+struct Kept {
     /// Without the trace.
-    call: FailedCall,
+    attempt: Attempt,
     trace: Mutex<Option<String>>,
-    origin: Origin,
-    /// Tells it from the other failures of its partition and millisecond.
-    pub hash: u64,
+    /// It was read from the history, so its range of ids may include messages of other calls.
+    is_recalled: bool,
 }
 
 impl Kept {
     fn bytes(&self) -> usize {
-        OVERHEAD_BYTES + size_of::<Self>() + self.call.subscriber.len() + self.call.attempt.heap_bytes()
+        OVERHEAD_BYTES + size_of::<Self>() + self.attempt.heap_bytes()
     }
 
     /// The failure is counted again, because the log of traces keeps it alive.
@@ -71,20 +40,8 @@ impl Kept {
         self.bytes() + self.trace.lock().as_ref().map_or(0, String::len)
     }
 
-    fn attempt(&self) -> Attempt {
-        Attempt { trace: self.trace.lock().clone(), ..self.call.attempt.clone() }
-    }
-
-    pub fn has_trace(&self) -> bool {
-        self.trace.lock().is_some()
-    }
-
-    pub const fn ended_ms(&self) -> i64 {
-        self.call.attempt.ended_ms
-    }
-
-    pub fn to_saved(&self) -> FailedCall {
-        FailedCall { subscriber: self.call.subscriber.clone(), attempt: self.attempt(), ..self.call }
+    fn with_trace(&self) -> Attempt {
+        Attempt { trace: self.trace.lock().clone(), ..self.attempt.clone() }
     }
 }
 
@@ -107,47 +64,31 @@ impl Drop for HeldTrace {
     }
 }
 
-/// The default keeps nothing.
-#[derive(Debug, Default)]
-pub struct Failures {
-    pub(super) max_bytes: usize,
-    pub(super) changed: Notify,
-    /// Wakes the task that loads and saves the rows of a shared store.
-    pub store_outdated: Notify,
+/// The key of a subscription is a number that no other one has had.
+#[derive(Debug)]
+pub(super) struct Failures {
+    max_bytes: usize,
     state: Mutex<State>,
     held_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    log: FairLog<SubscriberKey, Arc<Kept>>,
+    log: FairLog<u64, Arc<Kept>>,
     bytes: usize,
     /// The failures that still have a trace.
-    traced: FairLog<SubscriberKey, Arc<Kept>>,
+    traced: FairLog<u64, Arc<Kept>>,
     traced_bytes: usize,
-    /// How many of the log's pushes were taken to be saved. `None` if the saved copy has to be replaced.
-    saved: Option<u64>,
 }
 
 impl State {
-    /// Leaves out the failures of earlier subscribers with the same name. A deletion cannot reach those that are in the file of a
-    /// stopped broker, or in rows that nobody has loaded yet.
-    fn newest_first(&self, key: &SubscriberKey, created: Option<i64>) -> impl Iterator<Item = &Arc<Kept>> {
-        self.log.newest_first(key).filter(move |failure| failure.call.subscriber_created.is_none_or(|its| Some(its) == created))
-    }
-
-    fn push(&mut self, mut call: FailedCall, origin: Origin, max_bytes: usize) {
-        let key: SubscriberKey = (call.queue, call.subscriber.as_str().into());
-        let trace = call.attempt.trace.take();
+    fn push(&mut self, key: u64, mut attempt: Attempt, is_recalled: bool, max_bytes: usize) {
+        let trace = attempt.trace.take();
         let has_trace = trace.is_some();
-        let failure = Arc::new(Kept { hash: call.stable_hash(), call, trace: Mutex::new(trace), origin });
-        let add_to = |log: &mut FairLog<SubscriberKey, Arc<Kept>>| match origin {
-            Origin::Own => log.push(&key, Arc::clone(&failure)),
-            Origin::Copy => log.insert(&key, Arc::clone(&failure), |other| other.ended_ms() <= failure.ended_ms()),
-        };
+        let failure = Arc::new(Kept { attempt, trace: Mutex::new(trace), is_recalled });
         if has_trace {
             self.traced_bytes += failure.bytes_with_trace();
-            add_to(&mut self.traced);
+            self.traced.push(&key, Arc::clone(&failure));
         }
         while self.traced_bytes > max_bytes / TRACE_SHARE
             && let Some(evicted) = self.traced.evict()
@@ -156,7 +97,7 @@ impl State {
             *evicted.trace.lock() = None;
         }
         self.bytes += failure.bytes();
-        add_to(&mut self.log);
+        self.log.push(&key, failure);
         while self.bytes + self.traced_bytes > max_bytes
             && let Some(evicted) = self.log.evict()
         {
@@ -166,49 +107,46 @@ impl State {
 }
 
 impl Failures {
-    pub fn new(max_bytes: usize) -> Self {
-        Self { max_bytes, ..Self::default() }
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self { max_bytes, state: Mutex::default(), held_bytes: Arc::default() }
     }
 
-    pub(super) fn add(&self, (queue, subscriber): &SubscriberKey, subscriber_created: Option<i64>, attempt: Attempt) {
-        let failure = FailedCall { queue: *queue, subscriber: subscriber.to_string(), subscriber_created, attempt };
-        self.state.lock().push(failure, Origin::Own, self.max_bytes - self.held_bytes.load(Relaxed));
-        self.changed.notify_one();
-        self.store_outdated.notify_one();
+    pub(super) fn add(&self, key: u64, attempt: Attempt) {
+        self.state.lock().push(key, attempt, false, self.room());
     }
 
-    /// Adds a failure from a shared store. It may evict others, whose rows then have to go.
-    pub fn add_copy(&self, failure: FailedCall) {
-        self.state.lock().push(failure, Origin::Copy, self.max_bytes - self.held_bytes.load(Relaxed));
-        self.store_outdated.notify_one();
-    }
-
-    pub fn by_partition(&self, queue: Uuid) -> BTreeMap<i16, Vec<Arc<Kept>>> {
-        let mut partitions = BTreeMap::<_, Vec<_>>::new();
-        for failure in
-            self.state.lock().log.starting_at((queue, Arc::default())).take_while(|failure| failure.call.queue == queue)
-        {
-            partitions.entry(failure.call.attempt.partition).or_default().push(Arc::clone(failure));
+    /// Adds those of these stored failures that are later than what is known about their messages.
+    pub(super) fn recall(&self, key: u64, mut stored: Vec<Attempt>) {
+        let mut state = self.state.lock();
+        let mut latest = BTreeMap::new();
+        for Kept { attempt, trace, .. } in state.log.newest_first(&key).map(|failure| &**failure) {
+            latest.entry((attempt.partition, attempt.first)).or_insert_with(|| (attempt.ended_ms, trace.lock().is_some()));
         }
-        partitions
+        stored.retain(|attempt| {
+            let known = latest.get(&(attempt.partition, attempt.first));
+            known.is_none_or(|known| *known < (attempt.ended_ms, attempt.trace.is_some()))
+        });
+        stored.sort_by_key(Attempt::cursor);
+        for attempt in stored {
+            state.push(key, attempt, true, self.room());
+        }
     }
 
-    /// Returns the newest matches first.
-    pub(super) fn find(&self, key: &SubscriberKey, created: Option<i64>, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
+    fn room(&self) -> usize {
+        self.max_bytes - self.held_bytes.load(Relaxed)
+    }
+
+    /// The matching calls that this broker has made, newest first.
+    pub(super) fn find(&self, key: u64, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
         let state = self.state.lock();
-        let matches = state.newest_first(key, created).filter(|failure| filter.matches(&failure.call.attempt));
-        matches.take(limit).map(|failure| failure.attempt()).collect()
+        let matches = state.log.newest_first(&key).filter(|failure| !failure.is_recalled && filter.matches(&failure.attempt));
+        matches.take(limit).map(|failure| failure.with_trace()).collect()
     }
 
-    pub(super) fn last_failures(
-        &self,
-        key: &SubscriberKey,
-        created: Option<i64>,
-        messages: &BTreeSet<(i16, MessageId)>,
-    ) -> BTreeMap<(i16, MessageId), Attempt> {
+    pub(super) fn last_failures(&self, key: u64, messages: &BTreeSet<(i16, MessageId)>) -> BTreeMap<(i16, MessageId), Attempt> {
         let mut found = BTreeMap::new();
-        for failure in self.state.lock().newest_first(key, created) {
-            let attempt = &failure.call.attempt;
+        for failure in self.state.lock().log.newest_first(&key) {
+            let attempt = &failure.attempt;
             let message = (attempt.partition, attempt.first.into());
             if attempt.error.is_some() && messages.contains(&message) {
                 found.entry(message).or_insert_with(|| attempt.clone());
@@ -219,26 +157,25 @@ impl Failures {
 
     pub(super) fn last_failed_runs(
         &self,
-        key: &SubscriberKey,
-        created: Option<i64>,
+        key: u64,
         partition: i16,
         is_wanted: impl Fn(MessageId) -> bool,
     ) -> BTreeMap<MessageId, Attempt> {
         let mut found = BTreeMap::new();
-        for failure in self.state.lock().newest_first(key, created) {
-            let attempt = &failure.call.attempt;
+        for failure in self.state.lock().log.newest_first(&key) {
+            let attempt = &failure.attempt;
             if attempt.partition == partition && attempt.outcome == AttemptOutcome::Failed && is_wanted(attempt.first.into()) {
-                found.entry(attempt.first.into()).or_insert_with(|| failure.attempt());
+                found.entry(attempt.first.into()).or_insert_with(|| failure.with_trace());
             }
         }
         found
     }
 
     /// The trace of the latest failed call that this message has led.
-    pub(super) fn last_trace(&self, key: &SubscriberKey, created: Option<i64>, partition: i16, id: MessageId) -> Option<String> {
+    pub(super) fn last_trace(&self, key: u64, partition: i16, id: MessageId) -> Option<String> {
         let state = self.state.lock();
-        let last = state.newest_first(key, created).find(|failure| {
-            let attempt = &failure.call.attempt;
+        let last = state.log.newest_first(&key).find(|failure| {
+            let attempt = &failure.attempt;
             attempt.partition == partition && MessageId::from(attempt.first) == id && attempt.outcome != AttemptOutcome::Busy
         })?;
         last.trace.lock().clone()
@@ -252,38 +189,12 @@ impl Failures {
         Some(HeldTrace { text, held_bytes: Arc::clone(&self.held_bytes) })
     }
 
-    pub(super) fn forget(&self, key: &SubscriberKey) {
+    pub(super) fn remove(&self, key: u64) {
         let mut state = self.state.lock();
-        let traced: usize = state.traced.remove(key).iter().map(|failure| failure.bytes_with_trace()).sum();
+        let traced: usize = state.traced.remove(&key).iter().map(|failure| failure.bytes_with_trace()).sum();
         state.traced_bytes -= traced;
-        let freed: usize = state.log.remove(key).iter().map(|failure| failure.bytes()).sum();
-        if freed > 0 {
-            state.bytes -= freed;
-            state.saved = None;
-            self.store_outdated.notify_one();
-            self.changed.notify_one();
-        }
-    }
-
-    /// Inserts the failures of an earlier run before those of this one.
-    pub(super) fn restore(&self, earlier: impl Iterator<Item = FailedCall>) {
-        let mut restored = State::default();
-        for failure in earlier {
-            restored.push(failure, Origin::Own, self.max_bytes);
-        }
-        let mut state = self.state.lock();
-        for failure in state.log.since(0) {
-            restored.push(failure.to_saved(), failure.origin, self.max_bytes);
-        }
-        *state = restored;
-    }
-
-    /// Returns the failures to save, and whether they replace the saved ones.
-    pub(super) fn take_unsaved(&self, must_replace: bool) -> (Vec<Arc<Kept>>, bool) {
-        let state = &mut *self.state.lock();
-        let saved = if must_replace { None } else { state.saved };
-        state.saved = Some(state.log.pushed());
-        (state.log.since(saved.unwrap_or(0)).filter(|failure| failure.origin == Origin::Own).cloned().collect(), saved.is_none())
+        let freed: usize = state.log.remove(&key).iter().map(|failure| failure.bytes()).sum();
+        state.bytes -= freed;
     }
 }
 
@@ -291,22 +202,44 @@ impl Failures {
 mod tests {
     use super::*;
 
+    fn numbers(found: &[Attempt]) -> Vec<u32> {
+        found.iter().map(|attempt| attempt.number).collect()
+    }
+
     #[test]
-    fn copies_are_listed_in_order_but_not_saved_in_the_file() {
-        let failures = Failures::new(100_000);
-        let key: SubscriberKey = (Uuid::nil(), "s".into());
-        let at = |ended_ms| Attempt { ended_ms, ..Attempt::default() };
-        failures.add(&key, None, at(2));
-        for ended_ms in [3, 1] {
-            failures.add_copy(FailedCall {
-                queue: key.0,
-                subscriber: "s".to_owned(),
-                subscriber_created: None,
-                attempt: at(ended_ms),
-            });
+    fn a_flood_is_bounded_and_spares_other_subscribers() {
+        let failures = Failures::new(20_000);
+        failures.add(0, Attempt { number: 7, ..Attempt::default() });
+        for number in 0..1000 {
+            failures.add(1, Attempt { number, ..Attempt::default() });
         }
-        assert_eq!(failures.find(&key, None, &AttemptFilter::default(), 9), [3, 2, 1].map(at));
-        assert_eq!(failures.take_unsaved(true).0.len(), 1);
+        let [quiet, noisy] = [0, 1].map(|key| numbers(&failures.find(key, &AttemptFilter::default(), usize::MAX)));
+        assert!(quiet == [7] && noisy.len() < 100 && noisy[0] == 999, "{quiet:?} {noisy:?}");
+    }
+
+    #[test]
+    fn only_the_newest_failures_keep_their_traces() {
+        let failures = Failures::new(20_000);
+        for number in 0..30 {
+            failures.add(0, Attempt { number, trace: Some("x".repeat(2000)), ..Attempt::default() });
+        }
+        let mut found = failures.find(0, &AttemptFilter::default(), usize::MAX);
+        assert_eq!(found.len(), 30);
+        found.retain(|attempt| attempt.trace.is_some());
+        assert_eq!(numbers(&found), [29, 28]);
+    }
+
+    #[test]
+    fn a_recalled_failure_counts_only_if_it_is_later_and_is_never_listed() {
+        let failures = Failures::new(100_000);
+        let at = |ended_ms: i64| Attempt { ended_ms, trace: Some(ended_ms.to_string()), ..Attempt::default() };
+        let last_trace = || failures.last_trace(0, 0, at(0).first.into()).unwrap();
+        failures.add(0, at(2));
+        failures.recall(0, vec![Attempt { trace: None, ..at(2) }, at(1)]);
+        assert_eq!(last_trace(), "2");
+        failures.recall(0, vec![at(4), at(3)]);
+        assert_eq!(last_trace(), "4");
+        assert_eq!(failures.find(0, &AttemptFilter::default(), 9), [at(2)]);
     }
 
     #[test]

@@ -35,20 +35,6 @@ impl<K: Ord + Clone, T> FairLog<K, T> {
         });
     }
 
-    /// Adds an entry of the past, behind those that are earlier. It does not count as a push.
-    pub fn insert(&mut self, key: &K, entry: T, is_earlier: impl Fn(&T) -> bool) {
-        self.change(key, |log| {
-            let index = log.partition_point(|(_, other)| is_earlier(other));
-            let number = log.range(..index).next_back().map_or(0, |(number, _)| *number);
-            log.insert(index, (number, entry));
-        });
-    }
-
-    /// The entries of this key and of all later ones.
-    pub fn starting_at(&self, key: K) -> impl Iterator<Item = &T> {
-        self.logs.range(key..).flat_map(|(_, log)| log).map(|(_, entry)| entry)
-    }
-
     pub fn evict(&mut self) -> Option<T> {
         let (_, _, key) = self.rank_of_latest().max(self.ranks.last().cloned())?;
         self.change(&key, VecDeque::pop_front).map(|(_, entry)| entry)
@@ -65,16 +51,6 @@ impl<K: Ord + Clone, T> FairLog<K, T> {
     /// How many keys have entries.
     pub fn keys(&self) -> usize {
         self.logs.len()
-    }
-
-    pub const fn pushed(&self) -> u64 {
-        self.pushed
-    }
-
-    /// The entries that were added since [`pushed`](Self::pushed) returned this number. Those of one key are oldest first.
-    pub fn since(&self, pushed: u64) -> impl Iterator<Item = &T> {
-        let recent = self.logs.values().flat_map(move |log| log.range(log.partition_point(|(number, _)| *number < pushed)..));
-        recent.map(|(_, entry)| entry)
     }
 
     fn rank_of_latest(&self) -> Option<Rank<K>> {
@@ -112,7 +88,6 @@ mod tests {
         for (key, entry) in "quiet busy busy busy late".split(' ').zip(0..) {
             log.push(&key, entry);
         }
-        assert_eq!(log.since(2).collect::<Vec<_>>(), [&2, &3, &4]);
         assert_eq!(std::iter::from_fn(|| log.evict()).collect::<Vec<_>>(), [1, 2, 0, 3, 4]);
         assert!(log.logs.is_empty() && log.ranks.is_empty());
     }

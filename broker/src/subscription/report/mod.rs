@@ -1,19 +1,18 @@
 //! What a subscription tells `status`, `explain`, `attempts`, the metrics and the log.
 //!
-//! Each call leaves one entry, however many messages it carried. `Calls` keeps it in up to three places, and reads them together:
+//! Each call leaves one entry, however many messages it carried. Only `history` is stored. `Calls` reads it together with two caches:
 //!
 //! | Place | Has | Lasts |
 //! |---|---|---|
-//! | `recent` | Every entry of this broker | Until it is evicted, or the broker stops |
-//! | `failures` | Unsuccessful calls, with their stack traces and the responses of webhooks | Until they are evicted |
-//! | `history` | The entries of subscribers with `--history ttl` | As long as their messages |
+//! | `history` | Unsuccessful calls, and every entry of a subscriber with `--history ttl` | As long as their messages |
+//! | `recent` | Every entry of this broker | Until it is evicted, or the subscription stops |
+//! | `failures` | Unsuccessful calls, for delivery, which cannot wait for the store | The same |
 
 mod attempt;
 mod call;
 mod call_log;
 mod counters;
 mod entry;
-mod failure_file;
 mod failures;
 mod fair_log;
 mod history;
@@ -30,9 +29,8 @@ pub use attempt::{Attempt, AttemptCursor, AttemptFilter, AttemptOutcome, keep_ne
 pub use call::{Call, CallResult};
 pub use call_log::{CallLog, Calls};
 pub use entry::{LogEntry, Mover, What};
-pub use failure_file::FailureFile;
-pub use failures::{FailedCall, Failures, HeldTrace, Kept};
-pub use history::{Journal, StoredPast, Trace, Traces, Unstored};
+pub use failures::HeldTrace;
+pub use history::{Journal, StoredPast, SubscriberId, Trace, Traces, Unstored};
 pub use jobs::{FoundJobs, Job, Jobs, Stage};
 pub use reporter::{LOSS_SHOWN_MS, LastError, Reporter};
 pub use standing::{InFlightCall, Standing, StandingDoubt};

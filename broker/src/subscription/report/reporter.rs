@@ -1,6 +1,7 @@
 //! A subscription's name, counters, history and last error. They outlive changes of its options.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
@@ -12,6 +13,7 @@ use super::counters::Counters;
 use super::task_figures::TaskFigures;
 use super::trouble::OutageWatch;
 use crate::problem::redaction::redacted;
+use crate::subscription::letter::Recipient;
 use crate::time::Moment;
 
 /// How long lost messages, or a lost record, fail `status --check`. Any monitor polls more often than this.
@@ -61,8 +63,8 @@ pub struct Reporter {
     pub options_notice: Notice,
     /// How often a command has moved its checkpoints on this broker.
     pub seeks: AtomicU64,
-    /// A copy of `SubscriberRecord::has_first_match`.
-    pub has_first_match: AtomicBool,
+    /// From the latest reading of its record.
+    pub recipient: Mutex<Arc<Recipient>>,
     error_lines: LogGate,
 }
 
@@ -85,7 +87,7 @@ impl Reporter {
             expiry_notice: Notice::default(),
             options_notice: Notice::default(),
             seeks: AtomicU64::default(),
-            has_first_match: AtomicBool::default(),
+            recipient: Mutex::default(),
             error_lines: LogGate::new(LOG_INTERVAL),
         }
     }

@@ -163,7 +163,7 @@ impl Simulation {
             budget: Arc::clone(&self.budget),
             task_rows: hqueue_budget::Budget::new(usize::MAX, crate::memory::Share::All),
             history: hqueue_budget::Budget::new(0, crate::memory::Share::All),
-            calls: Arc::default(),
+            calls: Arc::new(super::CallLog::new(0)),
             transports: match &self.jobs {
                 Some(jobs) => jobs.consumer_for(&incarnation),
                 None => self.transports.clone().unwrap_or_else(|| Arc::new(incarnation.clone())),
@@ -178,7 +178,6 @@ impl Simulation {
         let records = Arc::new(RecordTable::new(Some(Arc::new(table)), Arc::clone(&ownership)));
         let queue = QueueParts {
             name: QUEUE.to_owned(),
-            uid: uuid::Uuid::nil(),
             history: None,
             store: Arc::clone(&store),
             retention: Arc::new(incarnation.clone()),

@@ -82,6 +82,10 @@ impl SubscriptionWorker {
 
     /// Loads the record of waiting messages, if there is one. That otherwise happens in the background.
     pub async fn open(self: &Arc<Self>) {
+        if self.token().is_some() || self.checkpoint().attempts > 0 {
+            let (reporter, partition) = (Arc::clone(&self.context.reporter), self.partition);
+            self.context.scope.spawn_until_stop(async move { reporter.calls.recall(partition).await });
+        }
         if self.token().is_none() {
             return truncation::report_missed(self);
         }

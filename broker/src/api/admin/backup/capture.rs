@@ -21,7 +21,7 @@ use crate::refusal::Refusal;
 
 const ATTEMPTS: usize = 10;
 /// The files at the top of the data directory that are copied if they exist.
-const OTHER_FILES: [&str; 3] = [BROKER_NAME_FILE, "cluster", "attempts.jsonl"];
+const OTHER_FILES: [&str; 2] = [BROKER_NAME_FILE, "cluster"];
 
 /// A queue's uid and partition count, on which its record and its log must agree.
 type Shape = (Uuid, i16);

@@ -1,4 +1,4 @@
-//! The value of a row: a `Value` in the wire format of `postcard`.
+//! The value of a row: a `Value` in the wire format of `postcard`. If its calls have stack traces, `StackTraces` follow it.
 //!
 //! The order of the fields and variants below is part of the stored format. A row that cannot be decoded is ignored, so
 //! `Value` can get further variants. Numbers take fewer bytes when they are small, so most are differences.
@@ -25,6 +25,9 @@ use crate::webhook::without_excerpt;
 enum Value<'a> {
     First(#[serde(borrow)] Row<'a>),
 }
+
+/// Each distinct stack trace of a row, with the indexes of the entries that have it.
+type StackTraces<'a> = BTreeMap<&'a str, Vec<usize>>;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Row<'a> {
@@ -105,6 +108,7 @@ struct StoredDetails<'a> {
 #[derive(Default)]
 pub(super) struct Encoder<'a> {
     row: Row<'a>,
+    traces: StackTraces<'a>,
     order: i64,
     position: i64,
 }
@@ -116,6 +120,9 @@ impl<'a> Encoder<'a> {
         let Some(start) = ranges.peek().map(|range| ordinal(*range.start())) else { return };
         let Some(event) = self.event(entry, start) else { return };
         let behind_ms = entry.order / ORDERS_PER_MS - entry.at.0;
+        if let What::Call(Call { trace: Some(trace), .. }) = &entry.what {
+            self.traces.entry(trace).or_default().push(self.row.entries.len());
+        }
         self.row.entries.push(Entry { order: entry.order - self.order, behind_ms, ranges: ranges.len(), event });
         self.order = entry.order;
         for range in ranges {
@@ -127,8 +134,10 @@ impl<'a> Encoder<'a> {
     }
 
     pub(super) fn finish(self) -> Bytes {
+        let value = Value::First(self.row);
+        let encoded = if self.traces.is_empty() { postcard::to_vec(&value) } else { postcard::to_vec(&(value, self.traces)) };
         // Only a sequence of unknown length can fail to be encoded.
-        postcard::to_vec(&Value::First(self.row)).unwrap_or_default().into()
+        encoded.unwrap_or_default().into()
     }
 
     fn event(&mut self, entry: &'a LogEntry, start: i64) -> Option<Event<'a>> {
@@ -184,7 +193,7 @@ impl<'a> Encoder<'a> {
             endpoint,
             attempt: call.attempt,
             result,
-            error: call.result.error().map(without_excerpt),
+            error: call.result.error(),
             is_redelivery: call.is_redelivery,
             is_reported: call.is_reported,
             details,
@@ -194,12 +203,13 @@ impl<'a> Encoder<'a> {
 
 /// The entries of a row, or only those that concern one message. Returns `None` if the row has another format.
 pub(super) fn decode(value: &[u8], about: Option<MessageId>) -> Option<Vec<LogEntry>> {
-    let Value::First(row) = postcard::from_bytes(value).ok()?;
+    let (Value::First(row), rest) = postcard::take_from_bytes(value).ok()?;
+    let traces: StackTraces<'_> = postcard::from_bytes(rest).unwrap_or_default();
     let mut ranges = row.ranges.into_iter();
     let mut position = 0_i64;
     let mut order = 0_i64;
     let mut entries = Vec::new();
-    for entry in row.entries {
+    for (index, entry) in row.entries.into_iter().enumerate() {
         order = order.checked_add(entry.order)?;
         let mut ids = IdRanges::new();
         for _ in 0..entry.ranges {
@@ -210,7 +220,11 @@ pub(super) fn decode(value: &[u8], about: Option<MessageId>) -> Option<Vec<LogEn
         }
         if about.is_none_or(|id| ids.iter().any(|range| range.contains(&id))) {
             let at = Moment((order / ORDERS_PER_MS).checked_sub(entry.behind_ms)?);
-            entries.push(LogEntry { at, order, what: entry.event.decode(ids, at, &row.endpoints)? });
+            let mut what = entry.event.decode(ids, at, &row.endpoints)?;
+            if let What::Call(call) = &mut what {
+                call.trace = traces.iter().find(|(_, indexes)| indexes.contains(&index)).map(|(trace, _)| (*trace).to_owned());
+            }
+            entries.push(LogEntry { at, order, what });
         }
     }
     Some(entries)

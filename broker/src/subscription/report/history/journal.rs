@@ -189,7 +189,7 @@ impl Journal {
         }
     }
 
-    async fn write(&self, rows: &[HistoryRow]) -> Result<(), StoreError> {
+    pub(super) async fn write(&self, rows: &[HistoryRow]) -> Result<(), StoreError> {
         let mut rows = rows.iter().peekable();
         while rows.peek().is_some() {
             let mut part = Vec::new();

@@ -15,12 +15,14 @@
 //! | `traces` | Tells roughly what has happened to many messages |
 //! | `listing` | Lists a subscriber's calls, newest first |
 //! | `journal` | Holds new entries until they are stored, and writes them |
+//! | `import` | Adds failures that were stored elsewhere |
 //! | `run_times` | Keeps how long each task usually takes across restarts |
 //! | `thinning` | Bounds the entries of a message that keeps failing |
 //! | `rows` | Divides entries into rows |
 //! | `keys`, `codec` | The stored format |
 
 mod codec;
+mod import;
 mod journal;
 mod keys;
 mod listing;

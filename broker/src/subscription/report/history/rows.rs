@@ -9,7 +9,7 @@ use super::codec::Encoder;
 use super::keys::{Place, SubscriberId, cell_of};
 use crate::subscription::report::entry::{LogEntry, Mover, What};
 
-/// A row has at most this many entries, which keeps it below the table's limit even if each has a long URL and error.
+/// A row has at most this many entries, which keeps it below the table's limit even if each has a long URL, error and stack trace.
 const MAX_ENTRIES: usize = 128;
 /// A row of this many ranges takes about 20 KB.
 const MAX_RANGES: usize = 4096;

@@ -80,7 +80,7 @@ impl Rig {
     fn on(table: Arc<SharedTable>) -> Self {
         let memory = Budget::new(1 << 20, Share::All);
         let journal = Arc::new(Journal::new(Arc::clone(&table) as _, memory.count(Tenant::BROKER, 0), TaskScope::current()));
-        let calls = Calls::new(&Arc::new(CallLog::default()), Some(Arc::clone(&journal)), Default::default());
+        let calls = Calls::new(&Arc::new(CallLog::new(1 << 20)), Some(Arc::clone(&journal)), Default::default());
         calls.set_keeps_history(true);
         Self { table, journal, calls, memory }
     }
@@ -285,6 +285,19 @@ fn the_stored_format_stays_the_same() {
 }
 
 #[test]
+fn stack_traces_follow_the_row_and_are_stored_once() {
+    let mut noted = samples();
+    let plain = rows_of(&noted, 1).remove(0).value;
+    for (index, trace) in [(2, "b"), (3, "a"), (4, "b")] {
+        let What::Call(call) = &mut noted[index].entry.what else { panic!("it is a call") };
+        call.trace = Some(trace.to_owned());
+    }
+    let stored = [&plain[..], &[2, 1, b'a', 1, 3, 1, b'b', 2, 2, 4]].concat();
+    assert_eq!(rows_of(&noted, 1)[0].value, stored);
+    assert_eq!(format!("{:?}", decode(&stored, None).unwrap()[4]), format!("{:?}", noted[4].entry));
+}
+
+#[test]
 fn a_row_that_is_cut_short_is_ignored_and_other_damage_causes_no_panic() {
     for row in rows_of(&samples(), 1) {
         for at in 0..row.value.len() {
@@ -299,11 +312,48 @@ fn a_row_that_is_cut_short_is_ignored_and_other_damage_causes_no_panic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_response_of_a_webhook_is_not_stored() {
+async fn without_a_history_only_failures_are_stored_and_a_new_owner_recalls_them() {
     let rig = Rig::new();
-    let error = "answered 500; response body: secret";
-    rig.calls.note(0, What::Call(call(&[id(1)], &Outcome::Failed(error.into()), Some(0))));
-    rig.calls.note(0, What::Buried { id: id(1), attempts: 1, error: error.into() });
-    let stored = format!("{:?}", rig.restart().await.stored(id(1)).await);
-    assert_eq!((stored.matches("answered 500").count(), stored.matches("secret").count()), (2, 0));
+    rig.calls.set_keeps_history(false);
+    let error = "answered 500; response body: no stock";
+    let failed = call(&[id(1)], &Outcome::Failed(error.into()), Some(0));
+    rig.calls.note(0, What::Call(Call { trace: Some("at line 7".into()), ..failed }));
+    rig.calls.note(0, What::Call(call(&[id(1)], &Outcome::Consumed(1), Some(1))));
+    let rig = rig.restart().await;
+    let (listed, _) = rig.pages(AttemptFilter::default(), 9).await;
+    let shown: Vec<_> = listed.iter().map(|attempt| (attempt.error.as_deref(), attempt.trace.as_deref())).collect();
+    assert_eq!(shown, [(Some(error), Some("at line 7"))]);
+    assert_eq!(rig.calls.last_trace(0, id(1)), None);
+    rig.calls.recall(0).await;
+    assert_eq!(rig.calls.last_trace(0, id(1)).as_deref(), Some("at line 7"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_stores_all_its_failures_and_few_of_its_traces() {
+    let rig = Rig::new();
+    for number in 0..300 {
+        let failed = call(&[id(number)], &Outcome::Failed("no".into()), Some(0));
+        rig.calls.note(0, What::Call(Call { trace: Some(format!("trace {}", number % 7)), ..failed }));
+    }
+    let (listed, _) = rig.restart().await.pages(AttemptFilter::default(), 1000).await;
+    let traces: Vec<_> = listed.into_iter().rev().map(|attempt| attempt.trace).collect();
+    assert_eq!(traces, Vec::from_iter((0..300).map(|number| (number < 200).then(|| format!("trace {}", number % 7)))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_imported_failure_counts_once() {
+    let rig = Rig::new();
+    // This entry takes the first order of the millisecond.
+    rig.calls.note(0, What::Call(call(&[id(0)], &Outcome::Consumed(1), Some(0))));
+    rig.calls.note(0, What::Call(call(&[id(1)], &Outcome::Failed("no".into()), Some(0))));
+    let rig = rig.restart().await;
+    let known = Attempt { trace: Some("at line 7".into()), ..rig.pages(AttemptFilter::default(), 9).await.0.remove(0) };
+    let failures = [Attempt { number: 2, ended_ms: known.ended_ms + 1, ..known.clone() }, known];
+    for _ in 0..2 {
+        rig.journal.import(rig.calls.id(), &failures).await.unwrap();
+        assert_eq!(rig.pages(AttemptFilter::default(), 9).await.0[..2], failures);
+        let stored = rig.stored(id(1)).await;
+        let events = rig.calls.of(0, id(1), &stored);
+        assert_eq!((stored.len(), events.len(), format!("{events:?}").matches("at line 7").count()), (3, 2, 2));
+    }
 }

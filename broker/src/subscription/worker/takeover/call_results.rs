@@ -16,7 +16,6 @@ use hqueue_protocol::text::start_and_end;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::subscription::report::Attempt;
 use crate::subscription::worker::state::WorkerState;
 
 /// As much of an error's start as the list of attempts shows.
@@ -36,9 +35,6 @@ pub struct CallResults {
     pub(super) token: u64,
     /// In the order in which they ended.
     pub(super) calls: Vec<CallEnd>,
-    /// The failed calls as `attempts` lists them. Only an owner can put them in the store.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) failures: Vec<Attempt>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,10 +96,7 @@ impl CallResults {
             if payload.len() <= MAX_PAYLOAD_BYTES {
                 return payload;
             }
-            if self.failures.is_empty() {
-                self.calls.truncate(self.calls.len() * MAX_PAYLOAD_BYTES / payload.len());
-            }
-            self.failures.truncate(self.failures.len() / 2);
+            self.calls.truncate(self.calls.len() * MAX_PAYLOAD_BYTES / payload.len());
         }
     }
 

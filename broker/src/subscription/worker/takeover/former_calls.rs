@@ -24,10 +24,8 @@ use tokio::time::{sleep, timeout};
 use super::call_results::{CallResults, Outlasting};
 use super::claims::{await_regrouping, claim_results};
 use crate::cluster::Lease;
-use crate::subscription::report::{Attempt, AttemptFilter, AttemptOutcome};
 use crate::subscription::worker::dead_letters::removal;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
-use crate::time::Moment;
 
 /// After an error of a store, or while the partition is not ours to act on.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -40,8 +38,6 @@ const LAST_WRITES: Duration = Duration::from_secs(1);
 /// A former owner that has a new session deletes `calls` and creates it with its next request. So unless there are results, the node
 /// has to be missing for this long.
 const RENEWAL_TIME: Duration = Duration::from_secs(1);
-/// About as many as fit in the node of results.
-const MAX_FAILURES: usize = 100;
 
 impl SubscriptionWorker {
     pub fn has_calls(&self) -> bool {
@@ -96,7 +92,6 @@ impl SubscriptionWorker {
 /// The former owner's part.
 async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<Notify>, announce: oneshot::Sender<bool>) {
     let work = async {
-        let began = Moment::now();
         let lease = Lease::new(worker.coordinator());
         let mut session = lease.last_session();
         let path = paths::former_calls(&worker.checkpoint_path());
@@ -119,9 +114,7 @@ async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<No
             }
         }
         let own = worker.lock().takeover.outlasting.take();
-        let mut results = own.map(|own| own.results).unwrap_or_default();
-        results.failures = failures_since(&worker, began);
-        let results = (!results.calls.is_empty() || !results.failures.is_empty()).then(|| results.into_payload());
+        let results = own.map(|own| own.results).filter(|results| !results.calls.is_empty()).map(CallResults::into_payload);
         worker.context.reporter.calls.store().await;
         removal::flush(&worker).await;
         while publish(&worker, &mark, results.as_deref()).await.is_err_and(|error| error != CoordinationError::Closed) {
@@ -146,13 +139,6 @@ async fn renew(coordinator: &dyn Coordinator, path: &str, mark: &[u8], session: 
         claim(coordinator, path, mark, is_left).await?;
     }
     Ok(())
-}
-
-fn failures_since(worker: &SubscriptionWorker, began: Moment) -> Vec<Attempt> {
-    let filter = AttemptFilter { partition: Some(worker.partition()), ..AttemptFilter::default() };
-    let mut attempts = worker.context.reporter.calls.attempts(&filter, MAX_FAILURES);
-    attempts.retain(|attempt| attempt.outcome != AttemptOutcome::Delivered && attempt.ended_ms >= began.0);
-    attempts
 }
 
 /// Stores the results and deletes `calls`, unless that has gone with the session or the subscriber.
@@ -214,6 +200,10 @@ async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
     let node = worker.coordinator().get(&path).await.ok()?;
     let results = node.as_ref().map(|node| CallResults::from_payload(&node.payload)).unwrap_or_default();
     let finished = results.finished();
+    // A result may make a dead letter, which gets the stack trace of its failure.
+    if finished.iter().any(|result| !result.error.is_empty()) {
+        Box::pin(context.reporter.calls.recall(worker.partition())).await;
+    }
     for _ in 0..MAX_TRIES {
         match claim_results(worker, &finished, &[]).await.1 {
             None => break,
@@ -226,9 +216,6 @@ async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
     }
     if context.gate.is_leaving(worker.partition()) {
         return None;
-    }
-    for attempt in results.failures {
-        context.reporter.calls.add_copy(attempt);
     }
     worker.update(|state| {
         state.handle(Event::Hold(HoldEvent::FormerCalls(None)));
