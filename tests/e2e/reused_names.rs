@@ -1,6 +1,7 @@
 //! The dead letters of a deleted subscriber, once another one has its name.
 
-use hqueue_tests::letters::{letters, place, values};
+use hqueue_tests::http::Http;
+use hqueue_tests::letters::{letters, values};
 use hqueue_tests::webhook::{Receiver, status};
 use hqueue_tests::{Broker, PATIENCE, wait};
 use serde_json::json;
@@ -20,7 +21,7 @@ fn start() -> Broker {
     let rejecting = Receiver::start(|_, _| status("422\r\nwebhook-delivery: abort-message"));
     broker.subscribe("q", "s", &rejecting.url(), &[]);
     for customer in ["acme", "globex"] {
-        run(&broker, &format!("put q --topic t --key {customer} {customer}"));
+        run(&broker, &format!("put q --topic t.{customer} --key {customer} {customer}"));
     }
     wait("both are dead", PATIENCE, || letters(&broker, "q", "s").len() == 2);
     broker.wait_for_no_lag("q", "s");
@@ -34,41 +35,68 @@ fn recreate(broker: &Broker, flags: &str) -> Receiver {
     receiver
 }
 
-#[test]
-fn a_redrive_leaves_another_customers_letter_until_that_customer_returns() {
-    let broker = start();
-    let globex = recreate(&broker, "--match hq-key=globex");
-    broker.run(&words("dlq redrive q s --yes")).refused(1, &["1 accepted, 1 failed and kept", "earlier subscriber"]);
-    assert_eq!(globex.bodies(), ["globex"]);
-    assert_eq!(values(&letters(&broker, "q", "s")), ["acme"]);
-    let acme = recreate(&broker, "--match hq-key=acme");
-    run(&broker, "dlq redrive q s --yes");
-    assert_eq!(acme.bodies(), ["acme"]);
+/// Compares every list and count of the subscriber's letters.
+fn assert_has_only(broker: &Broker, expected: &[&str]) {
+    let http = Http::new(broker);
+    let get = |route: &str| http.get(&format!("queues/q/subscribers/s{route}"));
+    let length = |list: &serde_json::Value| json!(list.as_array().unwrap().len());
+    let counts = [
+        get("")["dead_letters"].clone(),
+        get("/dead-letter-count")["count"].clone(),
+        length(&get("/dead-letters")["dead_letters"]),
+        length(&get("/job-list?state=dead")["jobs"]),
+    ];
+    assert_eq!(json!(counts), json!(vec![expected.len(); 4]));
+    assert_eq!(values(&letters(broker, "q", "s")), expected);
 }
 
 #[test]
-fn a_retry_leaves_out_another_customers_letter() {
-    let broker = start();
-    let globex = recreate(&broker, "--match hq-key=globex");
-    let job = broker.run(&words("dlq list q s --key acme --job-ids")).text().to_owned();
-    let (_, id) = place(&letters(&broker, "q", "s")[0]);
-    let job_id = job.split_whitespace().find(|word| word.contains(&id.timestamp.to_string())).unwrap();
-    broker.run(&["retry", "q", job_id, "--subscriber", "s"]).refused(1, &["earlier subscriber"]);
-    for flag in ["--dry-run", "--yes"] {
-        let changed = broker.run(&words(&format!("retry q --subscriber s --topic t {flag} --format json"))).json_lines();
-        assert_eq!(changed, [json!({"jobs": 1, "exact": true, "set_aside": 0, "left_out": 1})]);
+fn lists_counts_and_commands_leave_another_customers_letter_until_that_customer_returns() {
+    for filter in ["--match hq-key=", "--topic t.", "--topic-prefix t."] {
+        for command in ["dlq redrive q s --yes", "retry q --subscriber s --key globex --yes", "dlq drop q s --yes"] {
+            let mut broker = start();
+            let globex = recreate(&broker, &format!("{filter}globex"));
+            assert_has_only(&broker, &["globex"]);
+            run(&broker, command);
+            run(&broker, "retry q --subscriber s --key acme --yes");
+            if !command.contains("drop") {
+                globex.wait_for(1);
+                assert_eq!(globex.bodies(), ["globex"]);
+            }
+            broker.stop();
+            broker.restart();
+            assert_has_only(&broker, &[]);
+
+            let acme = recreate(&broker, &format!("{filter}acme"));
+            assert_has_only(&broker, &["acme"]);
+            run(&broker, "dlq redrive q s --yes");
+            assert_eq!(acme.bodies(), ["acme"]);
+        }
     }
-    globex.wait_for(1);
-    assert_eq!(globex.bodies(), ["globex"]);
-    assert_eq!(values(&letters(&broker, "q", "s")), ["acme"]);
+}
+
+#[test]
+fn another_customers_letter_is_not_found_by_its_id_and_an_operator_can_scan_it() {
+    let broker = start();
+    let line = broker.run(&words("dlq list q s --key acme --format json")).json();
+    let globex = recreate(&broker, "--match hq-key=globex");
+    let ids = json!({"ids": [{"partition": 0, "id": line["id"]}]});
+    let http = Http::new(&broker);
+    assert_eq!(http.post("queues/q/subscribers/s/dead-letters/redrive", &ids)["accepted"], 0);
+    assert_eq!(http.post("queues/q/subscribers/s/dead-letters/drop", &ids)["dropped"], 0);
+    assert_eq!(broker.run(&["retry", "q", line["job_id"].as_str().unwrap(), "--subscriber", "s"]).code, Some(1));
+    assert!(globex.requests().is_empty());
+    assert_eq!(values(&broker.run(&words("scan q.dlq --format json")).json_lines()), ["acme", "globex"]);
 }
 
 #[test]
 fn a_match_that_is_set_later_also_leaves_out_earlier_letters() {
     let broker = start();
     let globex = recreate(&broker, "");
+    assert_has_only(&broker, &["acme", "globex"]);
     run(&broker, "set_subscriber q s --match hq-key=globex");
-    broker.run(&words("dlq redrive q s --yes")).refused(1, &["1 accepted, 1 failed and kept", "earlier subscriber"]);
+    assert_has_only(&broker, &["globex"]);
+    run(&broker, "dlq redrive q s --yes");
     assert_eq!(globex.bodies(), ["globex"]);
 }
 
@@ -85,12 +113,12 @@ fn a_subscriber_that_narrows_its_match_still_gets_its_own_letters() {
 fn the_letters_of_a_renamed_key_are_redriven_under_the_earlier_match() {
     let broker = start();
     let acme = recreate(&broker, "--match hq-key=acme-inc");
-    broker.run(&words("dlq redrive q s --key acme --yes")).refused(1, &["give it the earlier match"]);
+    assert_has_only(&broker, &[]);
     run(&broker, "set_subscriber q s --match hq-key=acme");
     run(&broker, "dlq redrive q s --key acme --yes");
     run(&broker, "set_subscriber q s --match hq-key=acme-inc");
     run(&broker, "put q --topic t --key acme-inc later");
     acme.wait_for(2);
     assert_eq!(acme.bodies(), ["acme", "later"]);
-    assert_eq!(values(&letters(&broker, "q", "s")), ["globex"]);
+    assert_has_only(&broker, &[]);
 }

@@ -100,6 +100,10 @@ pub fn encode(message: &TMessage, batch: &mut PutBatch) -> Result<(), String> {
     Ok(())
 }
 
+pub fn header<'a>(message: &'a TMessage, name: &str) -> Option<&'a [u8]> {
+    message.headers.as_ref()?.get(name).map(Vec::as_slice)
+}
+
 /// The key of a dead letter. `None` for a tombstone or any other message.
 #[must_use]
 pub fn key(message: &TMessage) -> Option<Key> {

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use hqueue_delivery::TopicId;
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::stored::StoredMessage;
@@ -22,7 +23,7 @@ use super::letter_removals::{DrainedScan, RemovedLetter, Tombstones};
 use super::pending_format::RetryMark;
 use super::pending_letters::PendingLetters;
 use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
-use crate::subscription::LetterCounts;
+use crate::subscription::{LetterCounts, Recipient};
 
 const READ_BYTES: usize = 4 << 20;
 /// The offered letters of a few redrives that are between two calls.
@@ -169,6 +170,35 @@ impl LetterIndex {
         Ok(())
     }
 
+    /// Takes the letters that the present subscriber of a name leaves out from all lookups and counts, and puts the others back.
+    /// It reads them only if the subscriber has changed and some are older than it. It is cancel-safe.
+    pub async fn set_apart(&self, store: &Arc<dyn QueueStore>, name: &str, recipient: &Arc<Recipient>) -> Result<(), StoreError> {
+        let recipient = Some(recipient).filter(|recipient| recipient.is_selective());
+        let first = match self.state.lock().subscribers.get(name.as_bytes()) {
+            Some(letters) if letters.recipient.as_ref() != recipient => letters.first_id(),
+            _ => return Ok(()),
+        };
+        let mut left_out = Vec::new();
+        if let Some((recipient, first)) = recipient.zip(first).filter(|(recipient, first)| first.timestamp < recipient.created) {
+            let filter = TopicFilter::new(vec![name.into()], Filter::default());
+            let mut scanner = MessageScanner::new(Arc::clone(store), 0, filter, first, MessageId::MAX);
+            loop {
+                scanner.fill_cold(u32::MAX, READ_BYTES).await?;
+                let slices = scanner.take(u32::MAX, usize::MAX)?;
+                if slices.is_empty() {
+                    break;
+                }
+                let letters = slices.iter().flat_map(|slice| slice.messages()).flatten();
+                let found = letters.filter(|letter| recipient.leaves_out(letter.id, |name| letter.header(name)));
+                left_out.extend(found.map(|letter| (letter.id, letter.header(letter_format::TOPIC).unwrap_or_default().into())));
+            }
+        }
+        if let Some(letters) = self.state.lock().subscribers.get_mut(name.as_bytes()) {
+            letters.set_apart(recipient.cloned(), left_out);
+        }
+        Ok(())
+    }
+
     /// A letter that is being retried is unfinished work, so it outlasts the TTL.
     fn hold_pending(&self, store: &dyn QueueStore) {
         let state = self.state.lock();
@@ -283,8 +313,7 @@ impl LetterIndex {
     pub fn has_only(&self, keys: &[Key]) -> bool {
         let ids: BTreeSet<MessageId> = keys.iter().filter_map(|key| self.any_id_of(key)).collect();
         let state = self.state.lock();
-        !state.may_be_partial
-            && state.subscribers.values().map(|letters| letters.len() + letters.pending.len()).sum::<usize>() == ids.len()
+        !state.may_be_partial && state.subscribers.values().map(Letters::total).sum::<usize>() == ids.len()
     }
 
     /// The letters of one message, including pending ones, sorted by subscriber.

@@ -1,5 +1,7 @@
 //! One subscriber's dead letters, by their ids in the dead-letter queue and by their origins.
 
+use std::sync::Arc;
+
 use hqueue_delivery::TopicId;
 use hqueue_protocol::id::MessageId;
 
@@ -8,6 +10,7 @@ use super::letter_format::Origin;
 use super::letter_format::TOPIC;
 use super::letter_topics::LetterTopics;
 use super::pending_letters::{PendingLetter, PendingLetters};
+use crate::subscription::Recipient;
 
 type PackedOrigin = (i16, PackedId);
 
@@ -20,11 +23,42 @@ pub(super) struct Letters {
     pub(super) expired: u64,
     /// The other fields and `len` leave these out.
     pub(super) pending: PendingLetters,
+    /// The letters of earlier subscribers with this name, each with its topic. The other fields and `len` leave these out too.
+    apart: Vec<(MessageId, Origin, Box<[u8]>)>,
+    /// The subscriber for which they were set apart.
+    pub(super) recipient: Option<Arc<Recipient>>,
 }
 
 impl Letters {
     pub(super) const fn len(&self) -> usize {
         self.by_id.len()
+    }
+
+    /// Counts the letters of every kind.
+    pub(super) fn total(&self) -> usize {
+        self.len() + self.pending.len() + self.apart.len()
+    }
+
+    /// The oldest letter, whether or not it is set apart.
+    pub(super) fn first_id(&self) -> Option<MessageId> {
+        self.apart.first().map(|(id, ..)| *id).into_iter().chain(self.oldest()).min()
+    }
+
+    /// Sets these letters apart instead of the former ones. They are in ascending order, and each has its topic.
+    pub(super) fn set_apart(&mut self, recipient: Option<Arc<Recipient>>, left_out: Vec<(MessageId, Box<[u8]>)>) {
+        self.recipient = recipient;
+        for (id, origin, topic) in std::mem::take(&mut self.apart) {
+            if self.any_id_of(origin).is_none() {
+                self.add(origin, id, &topic);
+            }
+        }
+        for (id, topic) in left_out {
+            let Some(origin) = self.remove_id(PackedId::new(id)) else { continue };
+            if self.by_origin.get(origin) == Some(PackedId::new(id)) {
+                self.by_origin.remove(origin);
+            }
+            self.apart.push((id, unpack(origin), topic));
+        }
     }
 
     pub(super) fn id_of(&self, origin: Origin) -> Option<MessageId> {
@@ -101,6 +135,7 @@ impl Letters {
     }
 
     pub(super) fn expire_before(&mut self, first: MessageId) {
+        self.apart.retain(|(id, ..)| *id >= first);
         let pending = self.pending.len();
         self.pending.retain(|id, _| id >= first);
         self.expired += (pending - self.pending.len()) as u64;

@@ -6,6 +6,7 @@ mod inbox;
 pub mod letter_format;
 mod letter_index;
 mod letter_list;
+mod letter_owner;
 mod letter_removals;
 mod letter_topics;
 mod losses;
@@ -20,6 +21,7 @@ pub use inbox::{Change, Inbox, StopRequest};
 #[cfg(test)]
 pub use letter_index::FORGETS_PENDING_LETTERS;
 pub use letter_index::{LetterIndex, LetterSummary};
+pub use letter_owner::OwnLetters;
 pub use losses::Loss;
 pub use pending_format::RetryMark;
 pub use pending_letters::{PendingLetter, PendingLetters};

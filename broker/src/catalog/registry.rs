@@ -10,8 +10,9 @@ use parking_lot::RwLock;
 use tokio::sync::Notify;
 use tokio::sync::watch;
 
-use super::Queue;
+use super::letter_format::dead_letter_queue;
 use super::losses::Losses;
+use super::{LetterSummary, Queue};
 use crate::memory::Footprint;
 use crate::refusal::Refusal;
 
@@ -105,6 +106,20 @@ impl QueueRegistry {
     /// The open queues, sorted by name.
     pub fn queues(&self) -> Vec<Arc<Queue>> {
         self.entries.read().values().filter_map(|entry| entry.queue.clone()).collect()
+    }
+
+    /// Makes the counts of a queue's dead letters leave out those of earlier subscribers. After a failure, they stay as they were.
+    pub async fn recount_letters(&self, queue: &Queue) {
+        let Some(letters) = self.get(dead_letter_queue(queue.name.as_str()).as_bytes()).filter(|letters| letters.owns(0)) else {
+            return;
+        };
+        let Some(index) = &letters.letters else { return };
+        for LetterSummary { subscriber, .. } in index.summaries() {
+            let recipient = queue.subscription(&subscriber).map(|found| Arc::clone(&found.reporter().recipient.lock()));
+            if index.set_apart(&letters.store, &subscriber, &recipient.unwrap_or_default()).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// The queues that failed to open or are still being opened, sorted by name.

@@ -16,7 +16,7 @@
 //!    sends again.
 //! 5. If it fails, the letter stays. The command reports how many failed, and the first error.
 //!
-//! Letters outlast their subscriber. `recipient` decides which of them a later one with that name may get.
+//! Letters outlast their subscriber. `catalog/letter_owner.rs` decides which of them belong to a later one with that name.
 //!
 //! # A retry
 //!
@@ -25,7 +25,6 @@
 mod agenda;
 mod former;
 mod offers;
-mod recipient;
 mod redrive;
 mod retries;
 mod selection;
@@ -34,9 +33,10 @@ mod store;
 use std::sync::Arc;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_metadata::{MetadataStore, QueueState};
+use hqueue_metadata::{MetadataStore, QueueState, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::rpc::{AddDeadLetters, AddDeadLettersArgs, FindDeadLetters, FindDeadLettersArgs};
 pub use offers::offer_local;
 pub use redrive::Redrives;
@@ -45,12 +45,13 @@ pub use selection::Selection;
 pub use store::{find_local, locate_local, read_many};
 
 use crate::catalog::letter_format::{self, dead_letter_queue, is_dead_letter_queue};
-use crate::catalog::{Queue, QueueRegistry, create_queue};
+use crate::catalog::{OwnLetters, Queue, QueueRegistry, create_queue};
+use crate::partition::TopicFilter;
 use crate::peer::ask;
 use crate::peer::calls::{FindFormerLetters, FormerLetter, RemoveAccepted};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
-use crate::subscription::{DeadLetter, DeadLetterBox, LetterCounts, Resolution, RetryLoad};
+use crate::subscription::{DeadLetter, DeadLetterBox, LetterCounts, Recipient, Resolution, RetryLoad};
 use crate::time::Moment;
 use crate::wire::wire_id;
 
@@ -83,6 +84,36 @@ impl DeadLetters {
         };
         let owner = self.router.owner(origin, &letters, 0, Access::Write).await?;
         Ok(owner.map_or(Location::Local(letters), Location::Remote))
+    }
+
+    /// Returns `None` if the subscriber does not exist.
+    async fn recipient(&self, queue: &str, subscriber: &str) -> Result<Option<Recipient>, Refusal> {
+        let found = self.metadata.get::<SubscriberRecord>(&paths::subscriber(queue, subscriber)).await?;
+        Ok(found.map(|found| Recipient::new(&found.record)))
+    }
+
+    /// Call this before you look for a subscriber's letters in the index or the messages of `letters`, which this broker owns.
+    ///
+    /// Returns `None` unless that is a dead-letter queue and the name is valid.
+    pub async fn own_letters(&self, letters: &Queue, subscriber: &[u8]) -> Result<Option<Arc<OwnLetters>>, Refusal> {
+        let (Some(index), Some(queue), Ok(name)) =
+            (&letters.letters, letters.name.dead_letter_of(), SubscriberName::from_bytes(subscriber))
+        else {
+            return Ok(None);
+        };
+        let recipient = Arc::new(self.recipient(queue.as_str(), name.as_str()).await?.unwrap_or_default());
+        index.set_apart(&letters.store, name.as_str(), &recipient).await?;
+        Ok(Some(Arc::new(OwnLetters { index: Arc::clone(index), recipient })))
+    }
+
+    /// A scan of one topic of a dead-letter queue lists that subscriber's letters, so it gets a filter for its own. Others keep theirs.
+    pub async fn for_scan(&self, queue: &Queue, filter: TopicFilter) -> Result<TopicFilter, Refusal> {
+        if let ([subscriber], Some(_)) = (filter.exact_topics(), &queue.letters)
+            && let own @ Some(_) = Box::pin(self.own_letters(queue, subscriber)).await?
+        {
+            return Ok(filter.among_letters(own));
+        }
+        Ok(filter)
     }
 
     /// Returns every subscriber's dead letter for one message of `queue`.

@@ -10,8 +10,8 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{OfferLetters, OfferLettersArgs};
 use hqueue_protocol::stored::{PutBatch, StoredSlice};
 
-use super::recipient::{Recipient, WHY_LEFT_OUT, header};
 use super::selection::Letter;
+use crate::catalog::letter_format::header;
 use crate::catalog::{Queue, letter_format};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
@@ -101,9 +101,14 @@ pub async fn offer_local(queue: &Queue, args: OfferLettersArgs) -> Result<TOffer
     let mut offers = Vec::new();
     for (partition, mut messages) in by_partition(messages, |message| message.partition_i_d.unwrap_or_default()) {
         let subscription = queue.subscription(&String::from_utf8_lossy(&subscriber))?;
-        let recipient = Recipient::running(&subscription);
+        // The name may have been reused since the command read the record.
+        let recipient = Arc::clone(&subscription.reporter().recipient.lock());
         for message in messages.extract_if(.., |message| recipient.leaves_out_offer(|name| header(message, name))) {
-            note(&mut reply, origin_of(&message), Err(Unaccepted::Failed(format!("left out, because {WHY_LEFT_OUT}"))));
+            note(
+                &mut reply,
+                origin_of(&message),
+                Err(Unaccepted::Failed("it belongs to an earlier subscriber of this name".to_owned())),
+            );
         }
         let worker = worker_in(&subscription, partition)?;
         let Some(slice) = slice_of(partition, messages)? else { continue };

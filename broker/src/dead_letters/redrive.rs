@@ -19,7 +19,6 @@ use uuid::Uuid;
 
 use super::agenda::{Agenda, MAX_HELD, Origin};
 use super::offers::Owners;
-use super::recipient::{Recipient, WHY_LEFT_OUT};
 use super::selection::{Letter, Selection};
 use super::store;
 use crate::catalog::Queue;
@@ -82,15 +81,12 @@ impl Redrives {
             return Ok(totals.result(Some(selection.resumed_at().unwrap_or(selection.start))));
         };
         let mut agenda = self.resume(&selection).unwrap_or_else(|| Agenda::new(&record.options, selection.start));
-        let recipient = Recipient::new(record);
         let mut owners = Owners::new(router, queue, selection.subscriber);
         let deadline = Instant::now() + TIME_LIMIT;
         let mut moved_at = Instant::now();
         let mut wait = SHORTEST_CYCLE;
         loop {
             totals.accepted += fill(&mut agenda, &mut selection).await?;
-            let left_out = take_out(&mut agenda, |letter| recipient.leaves_out(letter.stored_id, &letter.message)).len();
-            totals.left_out += left_out;
             if moved_at.elapsed() >= REDELIVERY_PATIENCE {
                 totals.obstacle.get_or_insert_with(|| NO_ANSWER.to_owned());
             }
@@ -100,7 +96,7 @@ impl Redrives {
             let mut cycle = totals.apply(&mut agenda, replies);
             // A worker or another command may have removed some.
             let gone = take_out(&mut agenda, |letter| !is_kept(letters, letter));
-            cycle.has_results |= !gone.is_empty() || left_out > 0;
+            cycle.has_results |= !gone.is_empty();
             totals.accepted += count_accepted(letters, gone);
             store::remove(selection.letters, &cycle.accepted, Removal::Accepted).await?;
             let is_late = Instant::now() >= deadline;
@@ -186,8 +182,6 @@ struct CycleResults {
 struct Totals {
     accepted: usize,
     failed: usize,
-    /// The letters of an earlier subscriber. They are reported as failed, which every client shows.
-    left_out: usize,
     /// Why the first letter failed.
     error: Option<String>,
     /// Why the subscriber cannot be called, which ends the redrive.
@@ -211,18 +205,13 @@ impl Totals {
     }
 
     fn result(self, resume_at: Option<MessageId>) -> TRedriven {
-        let error = match (self.obstacle.or(self.error), self.left_out) {
-            (error, 0) => error,
-            // A client adds up the counts of several calls, but shows only one error.
-            (None, _) => Some(format!("left out, because {WHY_LEFT_OUT}")),
-            (Some(error), count) => Some(format!("{error}; at least {count} were left out, because {WHY_LEFT_OUT}")),
-        };
+        let error = self.obstacle.or(self.error);
         TRedriven {
             accepted: Some(to_i32(self.accepted)),
             // A client that starts over instead of resuming would only repeat the failures.
             more: Some(resume_at.is_some() && error.is_none()),
             error,
-            failed: Some(to_i32(self.failed + self.left_out)),
+            failed: Some(to_i32(self.failed)),
             resume_i_d: resume_at.map(wire_id),
         }
     }

@@ -8,9 +8,9 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
 use super::store;
-use crate::catalog::Queue;
 use crate::catalog::letter_format::{self, Key, Removal};
-use crate::partition::MessageScanner;
+use crate::catalog::{OwnLetters, Queue};
+use crate::partition::{MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
 use crate::wire::to_i32;
 
@@ -50,6 +50,7 @@ impl<'a> Selection<'a> {
     /// Without `ids` it selects all. `resumed_at` excludes those that were stored before that id.
     pub fn new(
         letters: &'a Queue,
+        own: Option<Arc<OwnLetters>>,
         subscriber: &'a str,
         ids: &[TDeadLetterID],
         resumed_at: Option<MessageId>,
@@ -62,7 +63,7 @@ impl<'a> Selection<'a> {
         let wanted = wanted.ok_or_else(|| Refusal::invalid("a dead letter is identified by its partition and its id"))?;
         let end = letters.store.committed(0)?.last.map_or(MessageId::MIN, MessageId::successor);
         let oldest = letters.letters.as_ref().and_then(|index| index.oldest(subscriber)).unwrap_or(end);
-        let filter = letters.filter(vec![subscriber.into()], Default::default());
+        let filter = TopicFilter::new(vec![subscriber.into()], Default::default()).among_letters(own);
         let start = oldest.max(resumed_at.unwrap_or(oldest));
         let scanner = MessageScanner::new(Arc::clone(&letters.store), 0, filter, start, end);
         let place = |&(partition, id)| letters.letters.as_ref()?.id_of(&Key { subscriber: subscriber.into(), partition, id });

@@ -162,7 +162,8 @@ impl MessageAdmin {
         match self.dead_letters.locate(context.origin, &queue).await? {
             Location::Absent => Ok(TRedriven::new(0, false, None, 0, None)),
             Location::Local(letters) => {
-                let selection = Selection::new(&letters, &subscriber, ids, from)?;
+                let own = self.dead_letters.own_letters(&letters, subscriber.as_bytes()).await?;
+                let selection = Selection::new(&letters, own, &subscriber, ids, from)?;
                 self.redrives.run(&self.broker.router, &queue, &record, selection).await
             }
             Location::Remote(owner) => Ok(owner.dedicated(FORWARD_TIMEOUT).call::<M>(args).await?),
@@ -174,7 +175,10 @@ impl MessageAdmin {
         let subscriber = String::from_utf8_lossy(&args.subscriber);
         let dropped = match self.dead_letters.locate(context.origin, &queue).await? {
             Location::Absent => 0,
-            Location::Local(letters) => Selection::new(&letters, &subscriber, &args.ids, None)?.remove().await?,
+            Location::Local(letters) => {
+                let own = self.dead_letters.own_letters(&letters, &args.subscriber).await?;
+                Selection::new(&letters, own, &subscriber, &args.ids, None)?.remove().await?
+            }
             Location::Remote(owner) => return Ok(owner.call::<rpc::DropDeadLetters>(&args).await?),
         };
         if dropped == 0 {
@@ -194,7 +198,10 @@ impl MessageAdmin {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         match self.dead_letters.locate(context.origin, &queue).await? {
             Location::Absent => Ok(Vec::new()),
-            Location::Local(letters) => dead_letters::locate_local(&letters, &args.subscriber, &args.ids).await,
+            Location::Local(letters) => {
+                self.dead_letters.own_letters(&letters, &args.subscriber).await?;
+                dead_letters::locate_local(&letters, &args.subscriber, &args.ids).await
+            }
             Location::Remote(owner) => Ok(owner.call::<rpc::LocateDeadLetters>(&args).await?),
         }
     }

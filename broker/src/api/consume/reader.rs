@@ -200,7 +200,8 @@ impl Reader {
     async fn select(&self, queue: &Queue, args: &FetchArgs, conditions: &Filter, count: u32) -> Result<Selection, Refusal> {
         let topics = args.what.topics.clone().unwrap_or_default();
         let Some(subscriber) = &args.what.subscriber else {
-            return Ok(Selection { worker: None, filter: queue.filter(topics, conditions.clone()), count });
+            let filter = self.broker.dead_letters.for_scan(queue, queue.filter(topics, conditions.clone())).await?;
+            return Ok(Selection { worker: None, filter, count });
         };
         let worker = self.worker(queue, subscriber, args.partition).await?;
         let (own, name) = (worker.filter(), String::from_utf8_lossy(subscriber));

@@ -59,6 +59,7 @@ impl Scanners {
             Scanner::Remote(owner, id, tenant)
         } else {
             let filter = queue.filter(args.scan.topics.unwrap_or_default(), conditions);
+            let filter = self.broker.dead_letters.for_scan(&queue, filter).await?;
             let from = args.scan.start_i_d.map_or(Ok(MessageId::MIN), |id| read_id(&id))?;
             let stop = args.scan.stop_i_d.map_or(Ok(MessageId::MAX), |id| read_id(&id))?;
             let scanner = MessageScanner::new(Arc::clone(&queue.store), args.partition, filter, from, stop);

@@ -216,6 +216,7 @@ impl Status {
                     found.push(Kind::Incomplete.of_queue(name, text));
                 }
                 delayed = Some(queue.delayed.summary());
+                summary::recount_letters(&self.broker.registry, &queue).await;
                 partitions = probe.each((0..queue.partitions()).collect(), |p| self.partition(&queue, p, &probe)).await;
                 let rows = match listed {
                     Listed::All => queue.subscriptions(),

@@ -71,6 +71,7 @@ pub async fn open(
         age_ms = digest.age_ms(now).max(age_ms);
         delivered += subscription.reporter().counters.delivered.load(Relaxed);
     }
+    recount_letters(registry, queue).await;
     let letters = dead_letters(registry, &queue.wire_name());
     let omitted_problems = uses_digests.then(|| to_i64(digests::omitted_problems(&all, letters.len())));
     // A queue that is still opening may not know all of its subscribers yet.
@@ -127,6 +128,12 @@ fn without_lists(status: TSubscriptionStatus) -> TSubscriptionStatus {
         workers: None,
         ..status
     }
+}
+
+pub async fn recount_letters(registry: &QueueRegistry, queue: &Queue) {
+    /// A status does not wait longer for the store. The watchdog completes the rest.
+    const PATIENCE: std::time::Duration = std::time::Duration::from_millis(500);
+    let _ = tokio::time::timeout(PATIENCE, Box::pin(registry.recount_letters(queue))).await;
 }
 
 /// Stored dead letters by subscriber. Empty unless this broker owns the dead-letter queue.

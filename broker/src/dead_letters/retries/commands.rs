@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_json::JobSelector;
-use hqueue_metadata::{SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TMessage};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::KEY_HEADER;
@@ -15,13 +14,13 @@ use super::driver::PAGE_BYTES;
 use super::owners::Owners;
 use crate::catalog::letter_format::{self, Key, Removal};
 use crate::catalog::{PendingLetters, Queue, RetryMark};
-use crate::dead_letters::recipient::Recipient;
 use crate::dead_letters::{DeadLetters, Location, store};
 use crate::memory::{Budget, Tenant, cost};
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::peer::job_calls::{ChangeLetters, ChangedLetters, LetterChange, LetterRange, Verb};
 use crate::peer::{Origin, ask};
 use crate::refusal::Refusal;
+use crate::subscription::Recipient;
 
 /// A call starts on no further page after this time, so that the other parts of its command fit a client's timeout of 30 s.
 const TIME_LIMIT: Duration = Duration::from_secs(4);
@@ -49,6 +48,9 @@ impl DeadLetters {
             Location::Remote(owner) => return ask(&owner.within(PEER_TIMEOUT), question).await,
         };
         let subscriber = question.subscriber.as_deref().unwrap_or_default();
+        if !matches!(question.change, LetterChange::EndRetries) {
+            self.own_letters(&letters, subscriber.as_bytes()).await?;
+        }
         let command = Command { shared: self, queue: &queue, letters: &letters, subscriber };
         let reserve = || async {
             let memory = timeout(TIME_LIMIT, memory.reserve(Tenant::of(queue.name.as_str()), cost::REDRIVE)).await;
@@ -75,12 +77,6 @@ impl DeadLetters {
             }
         }
     }
-
-    /// Returns `None` if the subscriber does not exist.
-    pub(super) async fn recipient(&self, queue: &str, subscriber: &str) -> Result<Option<Recipient>, Refusal> {
-        let found = self.metadata.get::<SubscriberRecord>(&paths::subscriber(queue, subscriber)).await?;
-        Ok(found.map(|found| Recipient::new(&found.record)))
-    }
 }
 
 impl Command<'_> {
@@ -92,10 +88,10 @@ impl Command<'_> {
         while let Some(id) = store::index_of(self.letters)?.any_id_of(&key) {
             let Some(letter) = store::read_many(self.letters, &[id], PAGE_BYTES).await?.pop().flatten() else { break };
             let recipient = self.recipient().await?.ok_or_else(|| self.no_subscriber())?;
-            if recipient.leaves_out(id, &letter) {
+            if recipient.leaves_out(id, |name| letter_format::header(&letter, name)) {
                 let name = self.subscriber;
                 let text = format!(
-                    "the job is not retried: it belongs to an earlier subscriber {name}, and the present one's match excludes it"
+                    "the job is not retried: it belongs to an earlier subscriber {name}, and the present one's filter excludes it"
                 );
                 return Err(Refusal::new(TErrorCode::WRONG_STATE, text));
             }
@@ -152,7 +148,9 @@ impl Command<'_> {
                 selected.filter_map(|letter| Some((letter.id, letter_format::decode(&letter).ok()?))).collect();
             let recipient = if verb == Verb::Retry && !letters.is_empty() { self.recipient().await? } else { None };
             if let Some(recipient) = &recipient {
-                changed.left_out += letters.extract_if(.., |(id, letter)| recipient.leaves_out(*id, letter)).count() as u64;
+                let left_out =
+                    letters.extract_if(.., |(id, letter)| recipient.leaves_out(*id, |name| letter_format::header(letter, name)));
+                changed.left_out += left_out.count() as u64;
             }
             let errors = letters.iter().map(|(_, letter)| letter_format::attempts_and_error(letter).1);
             changed.set_aside += errors.filter(|error| letter_format::is_set_aside(error)).count() as u64;

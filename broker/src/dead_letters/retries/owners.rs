@@ -11,7 +11,6 @@ use hqueue_protocol::stored::StoredSlice;
 use crate::catalog::Queue;
 use crate::catalog::letter_format::{Key, Origin as JobOrigin};
 use crate::dead_letters::offers::{by_partition, worker_of};
-use crate::dead_letters::recipient::Recipient;
 use crate::peer::job_calls::{AttemptEnding, Attempted, IdsByPartition, OfferRetries, OfferedAttempt};
 use crate::peer::{Access, Origin, Peer, Route, Router, ask};
 use crate::refusal::Refusal;
@@ -135,7 +134,7 @@ async fn offer_in(queue: &Queue, subscriber: &str, partition: i16, offers: Vec<O
         return vec![Attempted::Untried; offers.len()];
     };
     let ids: Vec<_> = offers.iter().map(|offer| offer.id).collect();
-    let recipient = Recipient::running(&subscription);
+    let recipient = subscription.reporter().recipient.lock().clone();
     let is_left_out =
         |slice: &StoredSlice| slice.messages().flatten().any(|message| recipient.leaves_out_offer(|name| message.header(name)));
     let read = |offer: OfferedAttempt| {

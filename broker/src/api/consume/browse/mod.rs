@@ -152,7 +152,7 @@ impl Browser {
         time: Duration,
     ) -> Result<(Vec<StoredSlice>, Option<(MessageId, i16)>), Refusal> {
         let _memory = self.budget.reserve(Origin::Client, Tenant::anonymous(None, search.queue.as_bytes())).await?;
-        let (summary, messages) = search.run(queue, time).await?;
+        let (summary, messages) = search.run(queue, &self.broker.dead_letters, time).await?;
         let slices = messages.into_iter().filter_map(|raw| StoredSlice::from_stored(raw.into()).ok().flatten());
         Ok((slices.collect(), summary.boundary.map(|boundary| (boundary.id, boundary.partition))))
     }
@@ -176,7 +176,7 @@ impl Browser {
     async fn search_at(&self, owner: Option<String>, queue: &Queue, search: Search) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
         let Some(address) = owner else {
             let _memory = self.budget.reserve(Origin::Client, Tenant::anonymous(None, search.queue.as_bytes())).await?;
-            return search.run(queue, search::SEARCH_TIME).await;
+            return search.run(queue, &self.broker.dead_letters, search::SEARCH_TIME).await;
         };
         let peer = self.broker.router.peer_for(queue, &address)?.within(PEER_TIMEOUT);
         let mut reply = peer.call::<SearchMessages>(&JsonArgs(search)).await?;

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::page::{Page, SortKey};
 use crate::catalog::Queue;
+use crate::dead_letters::DeadLetters;
 use crate::partition::{Fill, MessageScanner, TopicFilter};
 use crate::peer::calls::{Search, Span};
 use crate::refusal::Refusal;
@@ -45,9 +46,14 @@ impl Search {
         Ok(queue.filter(self.topics.clone(), filter))
     }
 
-    pub(super) async fn run(&self, queue: &Queue, time: Duration) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
+    pub(super) async fn run(
+        &self,
+        queue: &Queue,
+        letters: &DeadLetters,
+        time: Duration,
+    ) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
         let (mut page, mut ends, mut damage) = (Page::new(self.limit, self.newest_first), Vec::new(), Vec::new());
-        let filter = &self.filter(queue)?;
+        let filter = &letters.for_scan(queue, self.filter(queue)?).await?;
         let share = time.div_f64(self.spans.len().max(1) as f64);
         for &Span { partition, from, to } in &self.spans {
             let end = queue.store.committed(partition)?.last.map_or(MessageId::MIN, MessageId::successor);

@@ -149,7 +149,10 @@ impl JobList {
         match &question.partitions {
             Some(partitions) => Box::pin(partitions::find(&self.browser, &queue, partitions, &question)).await,
             None => match self.broker.dead_letters.locate(context.origin, &queue).await? {
-                Location::Local(letters) => letters::find(&letters, queue.partitions(), &question).await,
+                Location::Local(letters) => {
+                    self.broker.dead_letters.own_letters(&letters, question.subscriber.as_bytes()).await?;
+                    letters::find(&letters, queue.partitions(), &question).await
+                }
                 Location::Absent => Ok(Candidates::default()),
                 Location::Remote(_) => Err(Refusal::offline("the dead letters have just moved to another broker")),
             },
