@@ -8,11 +8,9 @@ use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
-use tracing_subscriber::fmt::writer::EitherWriter;
 
 use crate::failure::Failure;
 use crate::stderr::{stderr, warn};
-use crate::url_paths::WithoutUrlPaths;
 
 /// Selects what is logged, such as `info` or `warn,hqueue_broker=debug`.
 const FILTER: &str = "HQUEUE_LOG";
@@ -21,15 +19,14 @@ const FORMAT: &str = "HQUEUE_LOG_FORMAT";
 const MAX_LINE_BYTES: usize = 16 << 10;
 
 /// Installs the log subscriber. `default` applies unless the environment has a filter.
-pub(crate) fn start(default: &str, is_broker: bool) -> Result<(), Failure> {
+pub(crate) fn start(default: &str) -> Result<(), Failure> {
     let mut filter = filter(&variable(FILTER, default))?;
     // The driver logs the parameters of each statement, which include messages and webhook secrets.
     if let Ok(no_parameters) = "tokio_postgres::query=off".parse() {
         filter = filter.add_directive(no_parameters);
     }
-    let writer = move || if is_broker { EitherWriter::A(WithoutUrlPaths(stderr())) } else { EitherWriter::B(stderr()) };
     // There is nowhere to report a failed write, and the library would panic.
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer).log_internal_errors(false);
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(stderr).log_internal_errors(false);
     match variable(FORMAT, "text") {
         format if text::is_keyword(&format, "json") => builder.json().init(),
         format if text::is_keyword(&format, "text") => {

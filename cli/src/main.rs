@@ -24,7 +24,6 @@ mod stdout;
 mod table;
 mod text_file;
 mod typography;
-mod url_paths;
 mod values;
 
 use std::process::ExitCode;
@@ -83,7 +82,7 @@ fn main() -> ExitCode {
         config::warn_about_ignored_variables(&table::command_line(), &matches);
         stderr::start_queue();
     }
-    let ended = logging::start(invocation.default_log(), invocation.is_broker()).and_then(|()| {
+    let ended = logging::start(invocation.default_log()).and_then(|()| {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::from)?;
         let ended = runtime.block_on(run(invocation));
         // A thread may still wait for a line of standard input.

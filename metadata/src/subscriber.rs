@@ -17,7 +17,8 @@ use crate::{SubscriptionConfig, TopicsRecord, WebhookUrl, is_webhook};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, remote = "Self")]
 pub struct SubscriberRecord {
-    /// Fixed endpoints: `[tls://]host:port`, or a webhook's redacted URL.
+    /// Fixed endpoints: `[tls://]host:port`, or a webhook's URL without its credentials and query.
+    /// Its path may have a token, so show only [`displayed_addresses`](Self::displayed_addresses).
     #[serde(skip)]
     pub addresses: Vec<String>,
     /// Names the [`SecretsRecord`](crate::SecretsRecord) of its webhooks.
@@ -88,7 +89,7 @@ impl SubscriberRecord {
         self.options.check().map_err(|error| error.to_string())?;
         for address in self.addresses.iter().filter(|address| is_webhook(address)) {
             let url = WebhookUrl::parse(address)?;
-            if url.has_secrets() && url.to_string() != *address {
+            if url.has_secrets() && url.stored() != *address {
                 return Err(format!("{url} has credentials or a query, which only set_subscriber --address can store"));
             }
         }
@@ -105,7 +106,7 @@ impl SubscriberRecord {
             let dialed = if is_webhook(address) { WebhookUrl::parse(address)?.dial_address() } else { address.clone() };
             public
                 .check_name(&dialed)
-                .map_err(|denied| format!("cannot push to {dialed} with --destinations public: {denied}"))?;
+                .map_err(|denied| format!("cannot push to {dialed} while the option destinations is public: {denied}"))?;
         }
         Ok(())
     }

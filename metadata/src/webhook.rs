@@ -1,5 +1,6 @@
 //! Webhook URLs and signing secrets. Neither their `Display` and `Debug` output nor any error here contains a secret.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -8,13 +9,15 @@ use hqueue_protocol::text::trim;
 use http::uri::PathAndQuery;
 use serde::{Deserialize, Serialize};
 
-use crate::is_address;
 use crate::record::{Record, from_json};
+use crate::{SubscriberRecord, is_address};
 
 /// Every request is signed once per secret.
 pub const MAX_SIGNING_SECRETS: usize = 8;
 
 const MASK: &str = "***";
+/// A path segment of this length may be a token. The tokens of chat services have 24 characters or more, and words are shorter.
+const MIN_TOKEN_BYTES: usize = 16;
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -32,7 +35,7 @@ fn split_scheme(address: &str) -> Option<(bool, &str)> {
     (is_tls || scheme.eq_ignore_ascii_case("http")).then_some((is_tls, rest))
 }
 
-/// Displays with `***` in place of its credentials and its query.
+/// Displays with `***` in place of its credentials, its query and its long path segments.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WebhookUrl {
     is_tls: bool,
@@ -87,6 +90,27 @@ impl WebhookUrl {
         self.credentials.as_deref()
     }
 
+    /// The path segments that are not displayed.
+    pub fn tokens(&self) -> impl Iterator<Item = &str> {
+        self.path.split('/').filter(|segment| segment.len() >= MIN_TOKEN_BYTES)
+    }
+
+    /// Whether a part of it is only the mask of a displayed URL.
+    pub fn is_masked(&self) -> bool {
+        self.has_masked_path() || self.has_masked_secrets()
+    }
+
+    pub(crate) fn has_masked_path(&self) -> bool {
+        let is_mask =
+            |segment: &str| segment.strip_prefix(MASK).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()));
+        self.path.split('/').any(is_mask)
+    }
+
+    fn has_masked_secrets(&self) -> bool {
+        self.credentials() == Some(MASK) || self.query.as_deref() == Some(MASK)
+    }
+
+    /// Whether it has credentials or a query, which are stored apart from the subscriber's record.
     pub const fn has_secrets(&self) -> bool {
         self.credentials.is_some() || self.query.is_some()
     }
@@ -95,6 +119,18 @@ impl WebhookUrl {
     pub fn expose(&self) -> String {
         let credentials = self.credentials.as_ref().map_or_else(String::new, |credentials| format!("{credentials}@"));
         format!("{}://{credentials}{}{}", if self.is_tls { "https" } else { "http" }, self.host, self.target())
+    }
+
+    /// The form in a subscriber's record. It has the whole path, so that such a URL needs no private metadata store.
+    pub fn stored(&self) -> String {
+        self.redacted().expose()
+    }
+
+    /// The displayed form. A subscriber's URLs that look alike are numbered from 1, and all but the first show their number.
+    pub(crate) fn displayed(&self, number: usize) -> String {
+        let mask = if number > 1 { format!("{MASK}{number}") } else { MASK.to_owned() };
+        let segments: Vec<_> = self.path.split('/').map(|part| if part.len() < MIN_TOKEN_BYTES { part } else { &mask }).collect();
+        Self { path: segments.join("/"), ..self.redacted() }.expose()
     }
 
     fn redacted(&self) -> Self {
@@ -110,7 +146,7 @@ impl WebhookUrl {
 
 impl fmt::Display for WebhookUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.redacted().expose())
+        f.write_str(&self.displayed(1))
     }
 }
 
@@ -166,11 +202,37 @@ impl SecretsRecord {
     /// Parses a URL, and restores its secrets if it is redacted.
     pub fn resolve(&self, address: &str) -> Result<WebhookUrl, String> {
         let url = WebhookUrl::parse(address)?;
-        if url.credentials() != Some(MASK) && url.query.as_deref() != Some(MASK) {
+        if !url.has_masked_secrets() {
             return Ok(url);
         }
         let full = self.urls.iter().filter_map(|full| WebhookUrl::parse(full).ok()).find(|full| full.redacted() == url);
-        full.ok_or_else(|| format!("the hidden part of {url} is unknown: give the full URL"))
+        full.ok_or_else(|| unknown(&url))
+    }
+}
+
+fn unknown(url: &WebhookUrl) -> String {
+    format!("the hidden part of {url} is unknown: give the full URL")
+}
+
+impl SubscriberRecord {
+    /// Its addresses without the tokens in their paths, in the same order. Different addresses stay different.
+    pub fn displayed_addresses(&self) -> Vec<String> {
+        let mut alike = BTreeMap::<String, Vec<WebhookUrl>>::new();
+        let mut display = |url: WebhookUrl| {
+            let earlier = alike.entry(url.to_string()).or_default();
+            let index = earlier.iter().position(|other| *other == url).unwrap_or(earlier.len());
+            let displayed = url.displayed(index + 1);
+            earlier.push(url);
+            displayed
+        };
+        self.addresses.iter().map(|address| WebhookUrl::parse(address).map_or_else(|_| address.clone(), &mut display)).collect()
+    }
+
+    /// Replaces the displayed form of one of its URLs with the stored one. Any address whose path is not masked stays as it is.
+    pub fn restore_path<'a>(&'a self, address: &'a str) -> Result<&'a str, String> {
+        let Some(url) = WebhookUrl::parse(address).ok().filter(WebhookUrl::has_masked_path) else { return Ok(address) };
+        let found = self.addresses.iter().zip(self.displayed_addresses()).find(|(_, displayed)| *displayed == url.expose());
+        found.map(|(stored, _)| stored.as_str()).ok_or_else(|| unknown(&url))
     }
 }
 
@@ -203,6 +265,21 @@ mod tests {
             let secrets = SecretsRecord { urls: vec![url.expose()], ..SecretsRecord::default() };
             assert_eq!(secrets.resolve(shown), Ok(url));
             assert!(secrets.resolve("https://***@other.test:8443/?***").is_err());
+        }
+    }
+
+    #[test]
+    fn long_path_segments_are_hidden_and_restored() {
+        let urls = ["0123456789abcdef", "0123456789abcde", "0123456789abcdeg/x?***", "0123456789abcdeh"];
+        let record =
+            SubscriberRecord { addresses: urls.map(|rest| format!("http://a.test/T1/{rest}")).into(), ..Default::default() };
+        let displayed = record.displayed_addresses();
+        assert_eq!(displayed, ["***", "0123456789abcde", "***/x?***", "***2"].map(|rest| format!("http://a.test/T1/{rest}")));
+        for (displayed, stored) in displayed.iter().zip(&record.addresses) {
+            assert_eq!([record.restore_path(displayed), record.restore_path(stored)], [Ok(&**stored), Ok(&**stored)]);
+        }
+        for unknown in ["http://a.test/T2/***", "http://a.test/T1/***3", "http://a.test/T1/***?new"] {
+            assert!(record.restore_path(unknown).is_err(), "{unknown}");
         }
     }
 

@@ -113,7 +113,7 @@ fn a_long_error_keeps_its_first_300_bytes_and_its_end() {
     let body = format!("{} card_declined {}end", "a".repeat(100), "é".repeat(80));
     let response = format!("HTTP/1.1 500\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     let receiver = Receiver::start(move |_, _| Some(response.clone()));
-    let broker = pushing_to(&(receiver.url() + &"p".repeat(150)), &[("max-attempts", "1")]);
+    let broker = pushing_to(&(receiver.url() + &"/path".repeat(30)), &[("max-attempts", "1")]);
     put(&broker, 0);
     broker.wait_for_no_lag("q", "s");
     wait("the failure is listed", PATIENCE, || !attempts(&broker, &[]).is_empty());

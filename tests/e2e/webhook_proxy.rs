@@ -185,13 +185,13 @@ fn a_password_in_the_proxy_url_is_refused_and_not_repeated() {
 }
 
 #[test]
-fn the_path_of_a_url_is_in_the_status_but_not_in_the_log() {
+fn a_token_in_the_path_is_neither_in_the_status_nor_in_the_log() {
     for format in ["text", "json"] {
         let receiver = Receiver::start(|_, _| status("500"));
         let broker = start(&[], &format!("HQUEUE_LOG=debug HQUEUE_LOG_FORMAT={format}"));
-        broker.subscribe("q", "s", &format!("{}/t0ken", receiver.url()), &OPTIONS);
+        broker.subscribe("q", "s", &format!("{}/t0ken-0123456789", receiver.url()), &OPTIONS);
         broker.put("q", 0, &["a"]);
-        wait_for_error(&broker, "s", "/hook/t0ken answered 500");
+        wait_for_error(&broker, "s", "/hook/*** answered 500");
         wait("the failure is logged", PATIENCE, || broker.log().contains("/*** answered 500"));
         let log = broker.log();
         assert!(!log.contains("t0ken"));

@@ -33,6 +33,8 @@ const SIGNATURE_HEADERS: [(&str, HeaderName); 3] = [
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WebhookTarget {
     pub url: WebhookUrl,
+    /// The URL without its secrets, which tells it from the other endpoints of its subscriber.
+    pub displayed: String,
     pub secrets: Vec<SigningSecret>,
     pub headers: FixedHeaders,
     /// Part of every `webhook-id`, so that a recreated queue never repeats one.
@@ -41,15 +43,17 @@ pub struct WebhookTarget {
 
 impl WebhookTarget {
     /// Joins an address of a subscription's record with its secrets.
-    pub fn resolve(address: &str, secrets: &Secrets, queue_uid: Uuid) -> Result<Self, String> {
+    pub fn resolve(address: &str, displayed: String, secrets: &Secrets, queue_uid: Uuid) -> Result<Self, String> {
         let url = secrets.record.resolve(address)?;
         let headers = secrets.headers_for(&url)?;
-        Ok(Self { url, secrets: secrets.record.signing.clone(), headers, queue_uid })
+        Ok(Self { url, displayed, secrets: secrets.record.signing.clone(), headers, queue_uid })
     }
 }
 
 pub struct Encoder {
     uri: Uri,
+    /// The parts of the path that may be secret.
+    tokens: Vec<String>,
     /// The headers that all requests have, with room for the others.
     common: HeaderMap,
     queue_uid: Uuid,
@@ -97,6 +101,7 @@ impl Encoder {
             aliases,
             // `WebhookUrl` has validated it.
             uri: target.url.target().parse().unwrap_or_default(),
+            tokens: target.url.tokens().map(str::to_owned).collect(),
             queue_uid: target.queue_uid,
             signer: Signer::new(&target.secrets),
             // A clone keeps the size of the index, but not the unused entries.
@@ -120,9 +125,10 @@ impl Encoder {
             pair.splitn(2, ':').chain([word, value, &*decoded]).map(str::to_owned).collect::<Vec<_>>()
         });
         let parameters = self.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.splitn(2, '=').last());
-        let in_query =
-            parameters.flat_map(|value| [value.to_owned(), percent_decode_str(value).decode_utf8_lossy().into_owned()]);
-        in_headers.chain(in_query).collect()
+        let in_url = parameters
+            .chain(self.tokens.iter().map(String::as_str))
+            .flat_map(|value| [value.to_owned(), percent_decode_str(value).decode_utf8_lossy().into_owned()]);
+        in_headers.chain(in_url).collect()
     }
 
     /// A request whose body is the message's value.

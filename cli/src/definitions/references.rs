@@ -92,7 +92,7 @@ impl Reference {
 }
 
 fn is_masked(text: &str) -> bool {
-    text == MASK || WebhookUrl::parse(text).is_ok_and(|url| url.has_secrets() && url.to_string() == url.expose())
+    text == MASK || WebhookUrl::parse(text).is_ok_and(|url| url.is_masked() && url.to_string() == url.expose())
 }
 
 fn url(file: &TextFile) -> Result<Vec<String>, Failure> {

@@ -4,6 +4,8 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
+use hqueue_metadata::WebhookUrl;
+
 /// The file, in a folder that is made if it is not there. `None` without a home.
 pub(super) fn file() -> Option<io::Result<PathBuf>> {
     let absolute = |variable| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
@@ -14,7 +16,9 @@ pub(super) fn file() -> Option<io::Result<PathBuf>> {
 
 /// Lines with a password are not.
 pub(super) fn is_kept(line: &str) -> bool {
-    let has_secret_url = line.split("://").skip(1).any(|url| url.contains(['@', '?']));
+    let is_secret = |word: &str| WebhookUrl::parse(word).is_ok_and(|url| url.tokens().next().is_some());
+    let has_secret_url =
+        line.split("://").skip(1).any(|url| url.contains(['@', '?'])) || line.split([' ', '\'', '"', '=', ',']).any(is_secret);
     let mut words = line.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '-');
     let has_token = words.any(|word| word.starts_with("hq_") && word.len() > 40);
     !line.trim().is_empty()

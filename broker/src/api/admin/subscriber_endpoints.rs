@@ -71,7 +71,7 @@ impl SubscriberEndpoints {
         headers: Option<FixedHeaders>,
     ) -> Result<Option<Secrets>, Refusal> {
         let mut secrets = old.cloned().unwrap_or_default();
-        let (addresses, urls) = self.redact(addresses.as_ref().unwrap_or(&record.addresses), &secrets.record)?;
+        let (addresses, urls) = self.redact(addresses.as_ref().unwrap_or(&record.addresses), record, &secrets.record)?;
         let has_webhook = addresses.iter().any(|address| is_webhook(address));
         record.addresses = addresses;
         record.check_destinations().map_err(Refusal::invalid)?;
@@ -130,16 +130,21 @@ impl SubscriberEndpoints {
     }
 
     /// Returns the addresses for the record, and the full URLs of those that were redacted.
-    pub(super) fn redact(&self, given: &[String], known: &SecretsRecord) -> Result<(Vec<String>, Vec<String>), Refusal> {
+    pub(super) fn redact(
+        &self,
+        given: &[String],
+        old: &SubscriberRecord,
+        known: &SecretsRecord,
+    ) -> Result<(Vec<String>, Vec<String>), Refusal> {
         let (mut addresses, mut urls) = (Vec::new(), Vec::new());
         for address in given {
             if is_webhook(address) {
-                let url = known.resolve(address).map_err(Refusal::invalid)?;
+                let url = old.restore_path(address).and_then(|address| known.resolve(address)).map_err(Refusal::invalid)?;
                 self.records.check_endpoint(&url.dial_address())?;
-                if url.has_secrets() && addresses.contains(&url.to_string()) {
+                if url.has_secrets() && addresses.contains(&url.stored()) {
                     return Err(Refusal::invalid(format!("{url} is given twice: URLs must differ in their host, port or path")));
                 }
-                addresses.push(url.to_string());
+                addresses.push(url.stored());
                 urls.extend(url.has_secrets().then(|| url.expose()));
             } else {
                 check_server_address(address)?;

@@ -63,13 +63,13 @@ impl TestEvents {
         queue.check_partition(partition)?;
         limit::check_headers(message.most_headers())?;
         let (record, secrets) = self.settings(&queue, &subscriber).await?;
-        let address = choose_url(&record, &subscriber, address.as_deref())?;
+        let (address, displayed) = choose_url(&record, &subscriber, address.as_deref())?;
         if self.broker.hold_delivery {
             return Err(wrong_state("the broker calls no subscriber, because it was started with --hold-delivery"));
         }
 
         // A receiver may discard repeats. A random queue id makes the `webhook-id` unique, and real messages hardly reach this sequence.
-        let target = WebhookTarget::resolve(address, &secrets, Uuid::new_v4()).map_err(wrong_state)?;
+        let target = WebhookTarget::resolve(address, displayed, &secrets, Uuid::new_v4()).map_err(wrong_state)?;
         let id = MessageId::new(Moment::now().0, i16::MAX);
         let message = message.seal(partition, || id).ok_or_else(|| Refusal::invalid("there is no message to send"))?;
         let spec = EndpointSpec::webhook(target);
@@ -103,14 +103,17 @@ impl TestEvents {
     }
 }
 
-fn choose_url<'a>(record: &'a SubscriberRecord, subscriber: &str, wanted: Option<&str>) -> Result<&'a str, Refusal> {
-    let urls: Vec<&str> = record.addresses.iter().map(String::as_str).filter(|address| is_webhook(address)).collect();
+/// Returns its stored and its displayed form.
+fn choose_url<'a>(record: &'a SubscriberRecord, subscriber: &str, wanted: Option<&str>) -> Result<(&'a str, String), Refusal> {
+    let both = record.addresses.iter().map(String::as_str).zip(record.displayed_addresses());
+    let (stored, urls): (Vec<_>, Vec<_>) = both.filter(|(address, _)| is_webhook(address)).unzip();
     if urls.is_empty() {
         return Err(wrong_state(format!(
             "subscriber {subscriber} is not a webhook: a test needs an http:// or https:// address"
         )));
     }
-    let found = urls.iter().copied().find(|url| wanted.is_none_or(|wanted| wanted == *url));
+    let found =
+        stored.into_iter().zip(urls.clone()).find(|(stored, url)| wanted.is_none_or(|wanted| wanted == *stored || wanted == url));
     found.ok_or_else(|| Refusal::not_found(format!("subscriber {subscriber} has no such URL; it has {}", urls.join(", "))))
 }
 

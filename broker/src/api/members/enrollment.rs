@@ -268,7 +268,7 @@ impl Enrollment {
     ) -> Result<Enrolled, Refusal> {
         let name = &wanted.name;
         if !stored.addresses.is_empty() {
-            let (queue, addresses) = (&queue.name, stored.addresses.join(", "));
+            let (queue, addresses) = (&queue.name, stored.displayed_addresses().join(", "));
             let message = format!(
                 "subscriber {name} of queue {queue} has fixed endpoints ({addresses}): remove them with set_subscriber --no-address"
             );

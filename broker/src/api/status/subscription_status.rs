@@ -165,7 +165,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         connections: status.connections().try_into().ok(),
         options: None,
         call_latency_ms: (!latency.is_zero()).then(|| (latency.as_secs_f64() * 1000.0).into()),
-        addresses: Some(record.addresses),
+        addresses: Some(record.displayed_addresses()),
         partitions: Some(record.partitions),
         paused_topics: Some(record.options.paused_topics().map(<[u8]>::to_vec).collect()),
         workload: Some(lag.workload()),

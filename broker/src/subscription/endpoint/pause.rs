@@ -1,6 +1,6 @@
 //! Pauses a subscription at the request of its endpoint.
 
-use hqueue_metadata::{MetadataError, MetadataStore, SubscriberRecord, WebhookUrl, paths};
+use hqueue_metadata::{MetadataError, MetadataStore, SubscriberRecord, paths};
 
 use super::server::Endpoint;
 use crate::subscription::report::Reporter;
@@ -10,9 +10,9 @@ use crate::time::Moment;
 pub async fn pause(metadata: &MetadataStore, reporter: &Reporter, endpoint: &Endpoint, reason: &str, is_stopping: bool) {
     let queue = &reporter.queue;
     let subscriber = &reporter.name;
-    let is_ours = |address: &String| WebhookUrl::parse(address).is_ok_and(|url| url.to_string() == *endpoint.address);
+    let is_ours = |address: &String| **address == *endpoint.address;
     let pause = |record: &mut SubscriberRecord| {
-        if (is_stopping || !endpoint.closed.is_cancelled()) && record.addresses.iter().any(is_ours) {
+        if (is_stopping || !endpoint.closed.is_cancelled()) && record.displayed_addresses().iter().any(is_ours) {
             if !record.paused && record.options.notify_queue().is_some() {
                 record.notifications.pause(Moment::now().0, reason);
             }

@@ -66,7 +66,7 @@ impl WebhookForwarder {
         subscriber: &str,
     ) -> Self {
         let queue_uid = Uuid::from_u128(queue_created_ms.unsigned_abs().into());
-        let target = WebhookTarget { url, secrets, headers: FixedHeaders::default(), queue_uid };
+        let target = WebhookTarget { displayed: url.to_string(), url, secrets, headers: FixedHeaders::default(), queue_uid };
         Self::with_target(&target, DialOptions::default(), options, queue, subscriber)
     }
 
@@ -78,7 +78,13 @@ impl WebhookForwarder {
         dial: DialOptions,
         options: &SubscriptionConfig,
     ) -> Result<Self, String> {
-        let target = WebhookTarget { url, secrets, headers: FixedHeaders::parse(headers)?, queue_uid: Uuid::new_v4() };
+        let target = WebhookTarget {
+            displayed: url.to_string(),
+            url,
+            secrets,
+            headers: FixedHeaders::parse(headers)?,
+            queue_uid: Uuid::new_v4(),
+        };
         Ok(Self::with_target(&target, dial, options, "hq-check", "hq-check"))
     }
 

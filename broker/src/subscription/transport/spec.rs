@@ -53,7 +53,7 @@ impl EndpointSpec {
 
     #[must_use]
     pub fn webhook(target: WebhookTarget) -> Self {
-        let fixed = Self::fixed(target.url.to_string());
+        let fixed = Self::fixed(target.displayed.clone());
         Self { reach: Reach::Webhook(Box::new(target)), ..fixed }
     }
 }

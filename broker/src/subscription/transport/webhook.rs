@@ -52,7 +52,7 @@ struct Request {
 impl Webhook {
     pub fn new(target: &WebhookTarget, dialer: Dialer, options: &SubscriptionConfig, queue: &str, subscriber: &str) -> Self {
         Self {
-            address: target.url.to_string(),
+            address: target.displayed.clone(),
             encoder: Encoder::new(target, options.signature_prefix(), queue, subscriber),
             dialer,
             proxy: None,

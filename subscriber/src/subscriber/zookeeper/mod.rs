@@ -246,7 +246,7 @@ impl SubscriberZooKeeper {
 
     fn check_options(&self, options: &[u8]) -> Result<(), Error> {
         // Brokers report a record that cannot be read.
-        let fixed = SubscriberRecord::from_payload(options).unwrap_or_default().addresses;
+        let fixed = SubscriberRecord::from_payload(options).unwrap_or_default().displayed_addresses();
         if fixed.is_empty() {
             return Ok(());
         }

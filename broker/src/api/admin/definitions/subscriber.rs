@@ -68,7 +68,7 @@ impl Subscriber {
             Some((option.name, number.map_or_else(|| json!(text), Value::from)))
         });
         settings(options.chain([
-            ("addresses", json!(record.addresses)),
+            ("addresses", json!(record.displayed_addresses())),
             ("topics", BTreeSet::from_iter(&record.topics).into_iter().map(|topic| bytes_value(topic)).collect()),
             ("topic-prefixes", record.options.filter.topic_prefixes.iter().map(|prefix| bytes_value(prefix)).collect()),
             ("match", record.options.filter.headers.iter().map(|(name, value)| (name.clone(), bytes_value(value))).collect()),
@@ -107,11 +107,12 @@ impl SubscriberPlan {
         let is_new = stored.is_none();
         let mut given = Given::new(settings)?;
         let secrets = stored.as_ref().and_then(|stored| stored.secrets.clone()).unwrap_or_default();
+        let known = stored.as_ref().map(|stored| stored.record.clone()).unwrap_or_default();
         let from =
             given.parse("from", |text| parse_position(text).map(|_| text.to_owned()).map_err(|error| error.to_string()))?;
         let addresses = given.take("addresses", |value| {
             let addresses = list(value, |address| Ok(trim(&text(address)?).to_owned()))?;
-            endpoints.redact(&addresses, &secrets.record).map(|_| addresses).map_err(|error| error.to_string())
+            endpoints.redact(&addresses, &known, &secrets.record).map(|_| addresses).map_err(|error| error.to_string())
         })?;
         let old = stored.unwrap_or_else(|| Subscriber::with_defaults(name, addresses.as_deref().unwrap_or_default()));
         let mut plan = Self {
@@ -191,7 +192,7 @@ impl SubscriberPlan {
         let mut all = differences(self.old.settings(), after.clone());
         let [old, new] = [&self.old, &self.new].map(|subscriber| subscriber.secrets.clone().unwrap_or_default());
         for (name, differs) in [
-            ("addresses", old.record.urls != new.record.urls),
+            ("addresses", old.record.urls != new.record.urls || self.old.record.addresses != self.new.record.addresses),
             ("secrets", old.record.signing != new.record.signing),
             ("headers", (old.headers, old.origins) != (new.headers, new.origins)),
         ] {
