@@ -21,4 +21,4 @@ VOLUME /var/lib/hqueue
 EXPOSE 9190 9191
 HEALTHCHECK --interval=10s --start-period=60s CMD ["curl", "-fsS", "--noproxy", "*", "http://127.0.0.1:9191/readyz"]
 ENTRYPOINT ["hqueue"]
-CMD ["standalone", "--data", "/var/lib/hqueue", "--listen", "0.0.0.0:9190", "--http", "0.0.0.0:9191"]
+CMD ["standalone", "--data", "/var/lib/hqueue", "--security", "/etc/hqueue/security", "--listen", "0.0.0.0:9190", "--http", "0.0.0.0:9191"]

@@ -1,5 +1,5 @@
-# One standalone broker with a persistent volume. Clients connect to hqueue://hqueue:9190.
-# Any pod that reaches that port has full access: see docs/security.md.
+# One secured standalone broker with a persistent volume. Clients connect to hqueue://hqueue:9190.
+# First create the secret hqueue-security, as docs/kubernetes.md shows.
 apiVersion: v1
 kind: Service
 metadata:
@@ -40,7 +40,12 @@ spec:
         - name: broker
           # Load or build the image (docs/install.md), and push it to your registry.
           image: hqueue:0.2.0
-          args: [standalone, --data, /var/lib/hqueue/data, --listen, "0.0.0.0:9190", --http, "0.0.0.0:9191"]
+          args:
+            - standalone
+            - --data=/var/lib/hqueue/data
+            - --security=/etc/hqueue/security
+            - --listen=0.0.0.0:9190
+            - --http=0.0.0.0:9191
           ports:
             - {name: thrift, containerPort: 9190}
             - {name: http, containerPort: 9191}
@@ -65,6 +70,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/hqueue}
+            - {name: security, mountPath: /etc/hqueue/security, readOnly: true}
+      volumes:
+        - name: security
+          secret: {secretName: hqueue-security, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -81,6 +81,10 @@ pub struct Options {
     /// Push nothing, connect to no subscriber, relay no outbox and let no message expire. This is for starting a restored copy.
     pub hold_delivery: bool,
     pub http_api: HttpApi,
+    /// Without `security`: the host names under which the API is served, besides `localhost` and the advertised one.
+    pub http_hosts: Vec<String>,
+    /// Without `security`: allow addresses other than loopback.
+    pub insecure: bool,
     /// Turns on TLS, authentication and grants. Call [`Security::reload`] to apply changes.
     pub security: Option<Arc<Security>>,
     /// With `security`: also accept plaintext connections, with full access, while a cluster is being secured.
@@ -107,6 +111,8 @@ impl Default for Options {
             webhook_proxy: None,
             hold_delivery: false,
             http_api: HttpApi::Auto,
+            http_hosts: Vec::new(),
+            insecure: false,
             security: None,
             allow_plaintext: false,
             outboxes: Vec::new(),
@@ -203,11 +209,20 @@ pub enum OptionsError {
     Gateway(String),
     #[error("no HBase gateway was given")]
     NoGateway,
+    #[error(
+        "other machines can reach {0}: use --security DIR to require TLS and credentials, or --insecure to give full access to anyone \
+         who can connect"
+    )]
+    Exposed(SocketAddr),
     #[error(transparent)]
     ZooKeeper(#[from] ZooKeeperOptionsError),
 }
 
 impl Options {
+    fn exposed_address(&self) -> Option<SocketAddr> {
+        [self.listen].into_iter().chain(self.http).find(|address| !address.ip().to_canonical().is_loopback())
+    }
+
     /// Compares the options with their limits.
     pub fn check(&self) -> Result<(), OptionsError> {
         if !(1..=MESSAGE_BYTES_LIMIT).contains(&self.max_message_bytes) {
@@ -215,6 +230,9 @@ impl Options {
         }
         if self.tail_cache_bytes < SMALLEST_TAIL_CACHE {
             return Err(OptionsError::TailCacheBytes(self.tail_cache_bytes));
+        }
+        if let Some(address) = self.exposed_address().filter(|_| self.security.is_none() && !self.insecure) {
+            return Err(OptionsError::Exposed(address));
         }
         if let Coordination::ZooKeeper(zookeeper) = &self.coordination {
             zookeeper.check()?;

@@ -78,6 +78,7 @@ mod pause_and_seek;
 mod paused_topics;
 mod pending_retries;
 mod positions;
+mod private_by_default;
 mod problems;
 mod publish;
 mod publish_many;

@@ -70,20 +70,22 @@ fn only_consumers_see_the_response_of_a_webhook() {
 }
 
 #[test]
-fn other_local_users_cannot_read_a_secured_broker_s_data() {
-    let (security, parent) = (Security::init(), tempfile::tempdir().unwrap());
+fn other_local_users_cannot_read_a_broker_s_data() {
+    let parent = tempfile::tempdir().unwrap();
     let is_private = |path: &Path| path.metadata().unwrap().permissions().mode().trailing_zeros() >= 3;
-    let setup =
-        |name, flags| Setup { data: Some(parent.path().join(name)), flags, before: Some("umask 022".to_owned()), meeting: None };
-    let mut new = Broker::prepared(setup("new", security.flags(&[])));
-    security.start(&mut new);
-    assert!(is_private(&new.data()));
+    let start = |name| {
+        Broker::with(Setup { data: Some(parent.path().join(name)), before: Some("umask 022".to_owned()), ..Setup::default() })
+    };
+    assert!(is_private(&start("new").data()));
 
-    let mut upgraded = Broker::with(setup("upgraded", Vec::new()));
-    let modes = |broker: &Broker| ["", "queues", "coordination"].map(|name| is_private(&broker.data().join(name)));
-    assert_eq!(modes(&upgraded), [false, false, true]);
-    upgraded.stop();
-    upgraded.set_flags(security.flags(&[]));
-    security.start(&mut upgraded);
-    assert_eq!(modes(&upgraded), [false, true, true]);
+    let volume = parent.path().join("volume");
+    std::fs::create_dir(&volume).unwrap();
+    let open = |name| std::fs::set_permissions(volume.join(name), PermissionsExt::from_mode(0o755)).unwrap();
+    open("");
+    for _ in 0..2 {
+        let mut broker = start("volume");
+        assert_eq!(["", "queues", "coordination"].map(|name| is_private(&volume.join(name))), [false, true, true]);
+        broker.stop();
+        open("queues");
+    }
 }

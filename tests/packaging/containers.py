@@ -22,6 +22,9 @@ with (ROOT / "Containerfile").open("rb") as file:
     IMAGE = {each["instruction"]: each["value"] for each in DockerfileParser(fileobj=file).structure}
 USER = int(IMAGE["USER"].split(":")[0])
 HEALTH_CHECK = json.loads(IMAGE["HEALTHCHECK"].split(" CMD ")[1])
+SECRETS = "/etc/hqueue"
+# The image's command, as the manual changes it for a trial.
+INSECURE = " ".join(json.loads(IMAGE["CMD"])).replace(f"--security {SECRETS}/security", "--insecure").split()
 
 _numbers = itertools.count(1)
 
@@ -47,15 +50,21 @@ class Container:
             os.chown(self.volume, USER, USER)
             self.options |= {"user": USER, "group": USER, "extra_groups": []}
         self.process: subprocess.Popen[bytes] | None = None
+        self.secrets = self.volume / "secrets"
 
     def local(self, command: list[str]) -> list[str]:
         """The command with this container's address and volume."""
         command = [re.sub(r"\b(0\.0\.0\.0|127\.0\.0\.1)(?=:919[01]\b)", self.address, word) for word in command]
-        return [word.replace(IMAGE["VOLUME"], str(self.volume)) for word in command]
+        return [word.replace(IMAGE["VOLUME"], str(self.volume)).replace(SECRETS, str(self.secrets)) for word in command]
+
+    def secure(self) -> None:
+        """Creates the security directory, and makes later commands those of its administrator."""
+        token = self.run(["hqueue", "auth", "init", f"{SECRETS}/security", "--host", self.address]).stdout.strip()
+        self.options["env"] |= {"HQUEUE_TOKEN": token, "HQUEUE_TLS_CA": str(self.secrets / "security/ca.pem")}
 
     def start(self, arguments: list[str], environment: dict[str, str] | None = None) -> None:
         log = self.root / "log"
-        self.options["env"] |= environment or {}
+        self.options["env"] |= {name: value.replace(SECRETS, str(self.secrets)) for name, value in (environment or {}).items()}
         with log.open("w") as output:
             process = subprocess.Popen(self.local(json.loads(IMAGE["ENTRYPOINT"]) + arguments), stderr=output, **self.options)
         self.process = process

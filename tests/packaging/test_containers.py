@@ -4,11 +4,13 @@ import json
 
 import kubernetes_validate
 import yaml
-from containers import IMAGE, ROOT, USER, Container, wait
+from containers import IMAGE, ROOT, SECRETS, USER, Container, wait
 
 
 def keeps_a_message_across_a_restart(container: Container, arguments: list[str]) -> None:
+    container.secure()
     container.start(arguments)
+    assert container.get("/metrics").returncode != 0
     container.hqueue("create", "q")
     container.hqueue("put", "q", "--topic", "t", "hello")
     container.stop()
@@ -34,7 +36,7 @@ def test_the_kubernetes_manifest(container: Container) -> None:
     assert service["spec"]["selector"] == pod["metadata"]["labels"]
     assert {port["name"]: port["port"] for port in service["spec"]["ports"]} == ports
     assert pod["spec"]["securityContext"]["runAsUser"] == USER
-    assert [mount["mountPath"] for mount in broker["volumeMounts"]] == [IMAGE["VOLUME"]]
+    assert [mount["mountPath"] for mount in broker["volumeMounts"]] == [IMAGE["VOLUME"], f"{SECRETS}/security"]
 
     keeps_a_message_across_a_restart(container, broker["args"])
     for kind in ("startupProbe", "livenessProbe", "readinessProbe"):

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
-from containers import IMAGE, ROOT, Container, wait
+from containers import INSECURE, ROOT, Container, wait
 from prometheus import assert_results, scrape
 from workers import evaluate, install_shop, start_worker
 
@@ -45,7 +45,7 @@ def queries() -> Iterator[str]:
 
 
 def test_every_query_has_a_result(container: Container, new_container: Callable[[], Container], webhook: str) -> None:
-    container.start(json.loads(IMAGE["CMD"]))
+    container.start(INSECURE)
     container.hqueue("create", "q", "--partitions", "1")
     container.hqueue("put", "q", "--topic", "t", "--delay", "1h", "later")
     container.hqueue("put", "q", "--topic", "t", "first")

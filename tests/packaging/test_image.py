@@ -8,7 +8,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from containers import IMAGE, PATIENCE, USER, wait
+from containers import IMAGE, INSECURE, PATIENCE, USER, wait
 from licenses import assert_licenses_of_the_binary
 
 
@@ -49,7 +49,7 @@ def first_push(container):
 def test_it_takes_a_put_and_delivers_it(archive, container, tmp_path):
     image = Image(tmp_path, f"oci-archive:{archive}")
     # The broker shares this machine's network, so it gets a loopback address of its own.
-    arguments = [word.replace("0.0.0.0", container.address) for word in image.config["Cmd"]]
+    arguments = [word.replace("0.0.0.0", container.address) for word in INSECURE]
     log = tmp_path / "log"
     with log.open("w") as output:
         process = subprocess.Popen([*image.command, *image.entrypoint, *arguments], stdin=subprocess.DEVNULL, stderr=output)

@@ -1,10 +1,9 @@
 """The queries of docs/scaling.md have a value for a webhook, which has fewer series than other subscribers."""
 
-import json
 import re
 import socket
 
-from containers import IMAGE, ROOT, Container, wait
+from containers import INSECURE, ROOT, Container, wait
 from prometheus import assert_results, scrape
 
 PAGE = (ROOT / "docs/scaling.md").read_text()
@@ -19,7 +18,7 @@ def test_a_webhook_whose_receiver_is_down(container: Container) -> None:
     def has_series(name: str) -> bool:
         return any(series.startswith(f"{name}{{") for series in scrape(container))
 
-    container.start(json.loads(IMAGE["CMD"]))
+    container.start(INSECURE)
     container.hqueue("create", "jobs", "--partitions", "1")
     assert_results({f"absent({JOBS})": 1, f"absent({AGE})": 1}, {}, scrape(container))
 

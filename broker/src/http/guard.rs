@@ -1,6 +1,7 @@
 //! Decides whether the API and the console are served, and keeps other web sites from using them through a browser.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::extract::{Extension, Request, State};
 use axum::http::header::{AUTHORIZATION, X_CONTENT_TYPE_OPTIONS};
@@ -16,19 +17,20 @@ use crate::refusal::Refusal;
 
 pub(super) const TLS_REQUIRED: &str = "this broker requires TLS: use https://";
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Guard {
     mode: HttpApi,
     is_loopback: bool,
     is_secured: bool,
+    hosts: Arc<[String]>,
 }
 
 impl Guard {
-    pub const fn new(mode: HttpApi, listens_on: IpAddr, is_secured: bool) -> Self {
-        Self { mode, is_loopback: listens_on.to_canonical().is_loopback(), is_secured }
+    pub fn new(mode: HttpApi, listens_on: IpAddr, is_secured: bool, hosts: &[String]) -> Self {
+        Self { mode, is_loopback: listens_on.to_canonical().is_loopback(), is_secured, hosts: hosts.into() }
     }
 
-    pub const fn serves_api(self) -> bool {
+    pub const fn serves_api(&self) -> bool {
         match self.mode {
             HttpApi::Auto => self.is_loopback || self.is_secured,
             HttpApi::On => true,
@@ -36,7 +38,7 @@ impl Guard {
         }
     }
 
-    fn check(self, is_tls: bool, headers: &HeaderMap) -> Result<(), Problem> {
+    fn check(&self, is_tls: bool, headers: &HeaderMap) -> Result<(), Problem> {
         if !self.serves_api() {
             return Err(Refusal::not_found("the HTTP API and the console are disabled: see --security and --http-api").into());
         }
@@ -45,10 +47,12 @@ impl Guard {
         }
         let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
         let host = header("host");
-        if self.is_loopback && !self.is_secured {
-            // A web site can point its own name at 127.0.0.1.
-            if !host.is_none_or(is_loopback_host) {
-                return Err(Problem::forbidden("without --security, the Host header must be localhost or a loopback address"));
+        if !self.is_secured {
+            // A web site can point its own name at the broker's address.
+            if !host.is_none_or(|host| self.is_own_host(host)) {
+                return Err(Problem::forbidden(
+                    "without --security, the Host header must be localhost, an IP address or a name that --http-host lists",
+                ));
             }
             // The proxy may have been set up only for /metrics.
             if self.mode == HttpApi::Auto
@@ -64,6 +68,13 @@ impl Guard {
             return Err(Problem::forbidden("cross-origin requests are not allowed"));
         }
         Ok(())
+    }
+
+    fn is_own_host(&self, host: &str) -> bool {
+        let Ok(authority) = host.parse::<Authority>() else { return false };
+        let name = authority.host().trim_matches(['[', ']']).trim_end_matches('.');
+        let mut names = self.hosts.iter().map(|own| own.trim_end_matches('.')).chain(["localhost"]);
+        name.parse::<IpAddr>().is_ok() || names.any(|own| own.eq_ignore_ascii_case(name))
     }
 }
 
@@ -84,19 +95,13 @@ pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-fn is_loopback_host(host: &str) -> bool {
-    let Ok(authority) = host.parse::<Authority>() else { return false };
-    let name = authority.host().trim_matches(['[', ']']);
-    name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn allows(mode: HttpApi, ip: &str, is_secured: bool, headers: &[(&str, &str)]) -> bool {
         let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
-        Guard::new(mode, ip.parse().unwrap(), is_secured).check(is_secured, &headers).is_ok()
+        Guard::new(mode, ip.parse().unwrap(), is_secured, &["mq.example".to_owned()]).check(is_secured, &headers).is_ok()
     }
 
     #[test]
@@ -114,12 +119,19 @@ mod tests {
         for host in ["localhost", "LOCALHOST:8", "127.0.0.1:8", "[::1]:8"] {
             assert!(allowed(host, &format!("http://{host}")), "{host}");
         }
-        for host in ["other.example", "localhost.other.example", "127.0.0.1.other.example:8", "0.0.0.0:8", ""] {
+        for host in ["other.example", "localhost.other.example", "127.0.0.1.other.example:8", ""] {
             assert!(!allowed(host, &format!("http://{host}")), "{host}");
         }
         for origin in ["null", "", "http://localhost:9", "http://localhost", "https://other.example"] {
             assert!(!allowed("localhost:8", origin), "{origin}");
         }
+    }
+
+    #[test]
+    fn a_public_port_without_security_is_served_only_under_its_own_names() {
+        let allowed = |host| allows(HttpApi::On, "0.0.0.0", false, &[("host", host)]);
+        assert_eq!(["localhost:8", "192.0.2.1:8", "[2001:db8::1]", "MQ.example.:8"].map(allowed), [true; 4]);
+        assert_eq!(["other.example", "mq.example.other.example", "a.mq.example"].map(allowed), [false; 3]);
     }
 
     #[test]

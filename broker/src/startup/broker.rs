@@ -22,7 +22,7 @@ use super::data_folder::DataFolder;
 use super::join::{Applicant, announce};
 use super::listeners::{Listeners, Port};
 use super::permissions;
-use super::secure_start::{restrict_data, secure_cluster, warn_if_open};
+use super::secure_start::{secure_cluster, warn_if_open};
 use super::services::{Foundation, Services};
 use super::start_error::StartError;
 use super::stores::Stores;
@@ -33,7 +33,7 @@ use crate::lookups::Lookups;
 use crate::memory::{MemoryBudgets, Use};
 use crate::options::{Options, PostgresUrl};
 use crate::placement::Placement;
-use crate::subscription::FailureFile;
+use crate::reconcile::FAILURES_FILE;
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
@@ -48,7 +48,6 @@ pub struct Broker {
     console_url: Option<String>,
     services: Services,
     listeners: Listeners,
-    failures: Arc<FailureFile>,
     _folder: DataFolder,
 }
 
@@ -67,10 +66,10 @@ impl Broker {
     }
 
     async fn assemble(config: &Config) -> Result<Self, StartError> {
-        warn_if_open(&config.access, config.listen);
+        warn_if_open(&config.access);
         let memory = MemoryBudgets::new(config.memory_limit, config.tail_cache_bytes, config.max_message_bytes);
         crate::descriptors::raise_limit();
-        config.access.is_secured().then(|| permissions::create_private(&config.data));
+        permissions::create_private(&config.data);
         let folder = DataFolder::open(&config.data)?;
         // The ports are bound early, because they are advertised before they accept connections.
         let (thrift, http) = (Port::bind(config.listen)?, config.http.map(Port::bind).transpose()?);
@@ -81,8 +80,6 @@ impl Broker {
             None => starting.await?,
         };
         let (server, context) = (services.thrift_server(&memory, config.max_message_bytes)?, &services.context);
-        let failures = FailureFile::start(folder.path(), Arc::clone(&services.calls.failures), &context.scope).await;
-        services.reconciler.keep_failures_in_store();
         let source = Arc::new(MetricsSource {
             broker: Arc::clone(context),
             server: server.counters(),
@@ -97,17 +94,18 @@ impl Broker {
         let close = listeners.close.clone();
         if let Some(port) = http {
             let (api, is_secured) = (Arc::clone(&services.api), config.access.is_secured());
-            let guard = Guard::new(config.http_api, port.address.ip(), is_secured);
-            let server = http::serve(port.listen()?, guard, api, Arc::clone(&source), config.max_message_bytes, close.clone());
-            listeners.spawn("the http server", server);
+            let guard = Guard::new(config.http_api, port.address.ip(), is_secured, &config.http_hosts);
             console_url =
                 guard.serves_api().then(|| format!("{}://{}/", if is_secured { "https" } else { "http" }, port.address));
+            let server = http::serve(port.listen()?, guard, api, Arc::clone(&source), config.max_message_bytes, close.clone());
+            listeners.spawn("the http server", server);
         }
         listeners.spawn("the server", server.run(listener, close.clone().cancelled_owned()).map(drop));
         // If the caller abandons the start, the ports close again.
         let abandoned = close.drop_guard();
         services.reconciler.loaded(Duration::MAX).await;
         announce(context.router.placement(), &context.scope).await;
+        services.reconciler.move_former_failures(folder.path().join(FAILURES_FILE)).await;
         abandoned.disarm();
         #[cfg(feature = "postgres")]
         for outbox in &config.outboxes {
@@ -117,7 +115,7 @@ impl Broker {
         }
         source.started.store(true, Ordering::Relaxed);
         tracing::info!(broker = context.identity.name, %address, data = %folder.path().display(), "serving");
-        Ok(Self { address, http_address, console_url, services, listeners, failures, _folder: folder })
+        Ok(Self { address, http_address, console_url, services, listeners, _folder: folder })
     }
 
     /// Where clients reach it.
@@ -145,9 +143,8 @@ impl Broker {
 
     fn shut_down(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let Self { services, listeners, failures, _folder, .. } = self;
+            let Self { services, listeners, _folder, .. } = self;
             services.stop(listeners).await;
-            failures.close().await;
             tracing::info!("stopped");
         })
     }
@@ -173,7 +170,7 @@ async fn start_services(
 ) -> Result<Services, StartError> {
     let (name, access, scope) = (folder.broker_name()?, Arc::clone(&config.access), TaskScope::current());
     let Stores { metadata, zookeeper, store, cluster_id } = Stores::open(config, &memory.plan, folder).await?;
-    restrict_data(&access, folder.path());
+    permissions::restrict_data(folder.path());
     let identity = BrokerIdentity {
         name,
         address: advertised(config.advertise.as_deref(), config.metadata_servers(), address).await?,

@@ -37,6 +37,8 @@ pub struct Config {
     pub advertise: Option<String>,
     pub http: Option<SocketAddr>,
     pub http_api: HttpApi,
+    /// Includes the advertised host.
+    pub http_hosts: Vec<String>,
     pub access: Arc<AccessControl>,
     push_allow: Vec<AllowRule>,
     pub webhook_proxy: Option<WebhookProxy>,
@@ -69,6 +71,8 @@ impl Config {
                 return Err(StoreError::Remote { what: "--postgres", reason, retryable: false }.into());
             }
         };
+        let mut http_hosts = options.http_hosts;
+        http_hosts.extend(options.advertise.as_deref().and_then(|address| Some(address.rsplit_once(':')?.0.to_owned())));
         Ok(Self {
             backend,
             zookeeper,
@@ -78,6 +82,7 @@ impl Config {
             advertise: options.advertise,
             http: options.http,
             http_api: options.http_api,
+            http_hosts,
             access: Arc::new(AccessControl::new(options.security, options.allow_plaintext)),
             push_allow: options.push_allow,
             webhook_proxy: options.webhook_proxy,
@@ -111,7 +116,7 @@ impl Config {
         let allow = own.into_iter().flatten().fold(AllowList::new(self.push_allow.clone()), AllowList::deny_own);
         DialOptions {
             resolver: Arc::new(lookups),
-            allow: Some(Arc::new(allow.deny_link_local(self.access.is_secured()))),
+            allow: Some(Arc::new(allow)),
             tls: self.access.security().map(|security| security.subscriber_connector().clone()),
             ..DialOptions::default()
         }

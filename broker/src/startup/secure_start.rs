@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
 use hqueue_coordination::{CoordinationError, Coordinator};
@@ -10,33 +9,15 @@ use hqueue_metadata::paths;
 use hqueue_protocol::server::{Plaintext, Server, ServerSecurity};
 
 use super::peers::peers;
-use super::permissions::restrict;
 use super::start_error::StartError;
 use crate::api::AccessControl;
 use crate::cluster::retry_startup;
 
 /// Warns about settings that leave the broker open.
-pub fn warn_if_open(access: &AccessControl, listen: SocketAddr) {
-    let Some(security) = access.security() else {
-        if is_exposed(listen) {
-            tracing::warn!("listening on {listen} without --security: anyone who can connect can read, change or drop any queue");
-        }
-        return;
-    };
+pub fn warn_if_open(access: &AccessControl) {
+    let Some(security) = access.security() else { return };
     access.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     security.exposed_files().iter().for_each(|path| tracing::warn!("{} is accessible to every local user", path.display()));
-}
-
-/// An existing data directory may hold other files, so only ours are closed. Webhook secrets are stored without `--security` too.
-pub fn restrict_data(access: &AccessControl, data: &Path) {
-    restrict(&data.join("coordination"));
-    if access.is_secured() {
-        restrict(&data.join("queues"));
-    }
-}
-
-fn is_exposed(listen: SocketAddr) -> bool {
-    !listen.ip().to_canonical().is_loopback()
 }
 
 /// Checks that this broker and the others will accept each other, and then closes the znodes to everyone else.
@@ -93,14 +74,4 @@ pub fn secure_server(access: &AccessControl, server: Server) -> Server {
         settings.plaintext = Plaintext::Accept;
     }
     server.secured(settings)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn only_loopback_needs_no_warning() {
-        let is_exposed = |address: &str| super::is_exposed(address.parse().unwrap());
-        assert_eq!(["127.0.0.2:1", "[::1]:1", "[::ffff:127.0.0.1]:1"].map(is_exposed), [false; 3]);
-        assert_eq!(["0.0.0.0:1", "[::]:1", "192.0.2.1:1"].map(is_exposed), [true; 3]);
-    }
 }

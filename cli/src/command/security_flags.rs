@@ -22,6 +22,11 @@ pub(super) struct SecurityFlags {
     /// has full access.
     #[arg(long, value_name = "DIR", value_parser = paths::directory())]
     security: Option<PathBuf>,
+    /// Listen on addresses that other machines can reach, without --security.
+    ///
+    /// Anyone who can connect can then read, change or drop every queue. By default, such a broker refuses to start.
+    #[arg(long)]
+    pub(super) insecure: bool,
     /// With --security, also accept plaintext connections.
     ///
     /// They have full access, so use this only while you move the clients of a running cluster to TLS. By default, they are

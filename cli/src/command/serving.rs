@@ -10,6 +10,7 @@ use hqueue_broker::{
 };
 use hqueue_protocol::dial::AllowRule;
 use hqueue_protocol::size;
+use hqueue_protocol::text::trim;
 
 use super::postgres_url::{self, ParsedUrl};
 use super::proxy_flags::ProxyFlags;
@@ -31,14 +32,14 @@ pub(crate) struct Serving {
     data: PathBuf,
     /// Accept clients on this address.
     ///
-    /// Only this machine can reach the default. Before you open it to others, as with 0.0.0.0:9190, consider --security. Port 0
-    /// picks a free port.
+    /// Only this machine can reach the default. An address that others can reach, such as 0.0.0.0:9190, needs --security or
+    /// --insecure. Port 0 picks a free port.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9190", value_parser = values::listen)]
     listen: SocketAddr,
     /// Serve the console, the HTTP API, metrics and health checks on this address.
     ///
-    /// /metrics, /healthz and /readyz are always served. On an address other than loopback, the console and the API need
-    /// --security or --http-api on.
+    /// /metrics, /healthz and /readyz are always served. An address other than loopback needs --security or --insecure. With
+    /// --insecure, the console and the API on it also need --http-api on.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9191", value_parser = values::listen)]
     http: SocketAddr,
     /// Choose when the --http port serves the console and the HTTP API.
@@ -46,6 +47,12 @@ pub(crate) struct Serving {
     /// Metrics and health checks are not affected.
     #[arg(long, value_name = "WHEN", value_enum, default_value_t = ServeApi::Auto, hide_short_help = true)]
     http_api: ServeApi,
+    /// Without --security, also serve the console and the HTTP API under this host name.
+    ///
+    /// Other names are refused, because a web site could point its own at the broker. IP addresses, localhost and the host of
+    /// --advertise are always accepted. Can be repeated or comma-separated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = host_name, hide_short_help = true)]
+    http_host: Vec<String>,
     /// Choose where messages are stored, unless they are in PostgreSQL.
     ///
     /// All brokers of a cluster must use the same store.
@@ -108,7 +115,7 @@ pub(crate) struct Serving {
     /// Push only to these CIDRs, IP addresses and host patterns, such as 10.0.0.0/8 or *.example.com.
     ///
     /// The rule @public allows every address of the internet. Can be repeated or comma-separated. By default, whoever may add a subscriber
-    /// can make the broker connect to any host.
+    /// can make the broker connect to any host that is not link-local.
     #[arg(long, value_name = "RULE", value_delimiter = ',', hide_short_help = true)]
     push_allow: Vec<AllowRule>,
     #[command(flatten)]
@@ -157,6 +164,12 @@ struct Gateways(Vec<String>);
 
 fn gateways(text: &str) -> Result<Gateways, String> {
     text.split(',').map(values::address).collect::<Result<_, _>>().map(Gateways)
+}
+
+fn host_name(text: &str) -> Result<String, &'static str> {
+    let name = trim(text);
+    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    if is_name { Ok(name.to_owned()) } else { Err("expected a host name without a scheme or a port, such as hqueue.internal") }
 }
 
 fn namespace(text: &str) -> Result<String, String> {
@@ -237,6 +250,8 @@ impl Serving {
                 ServeApi::On => HttpApi::On,
                 ServeApi::Off => HttpApi::Off,
             },
+            http_hosts: self.http_host.clone(),
+            insecure: self.security.insecure,
             ..Options::default()
         })
     }
