@@ -4,6 +4,7 @@
 
 use std::env;
 use std::io::{BufRead, BufReader, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
@@ -15,6 +16,14 @@ mod example;
 
 /// In the environment of the other process: the folder whose queue it holds.
 const HELD: &str = "HQUEUE_TEST_HELD";
+
+#[test]
+fn other_local_users_cannot_enter_a_new_queue() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().join("queue");
+    FileQueue::open(&dir).unwrap().close().unwrap();
+    assert_eq!(dir.metadata().unwrap().mode() & 0o007, 0);
+}
 
 #[test]
 fn the_example_works_off_all_orders() {

@@ -13,6 +13,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -89,17 +90,18 @@ impl Reconciler {
         }
     }
 
-    /// Looks at a partition again after it has been away, because a member of the last release may have written rows in between.
+    /// Looks at a queue again after it has gained a partition, because a member of the last release may have written rows there.
     async fn move_rows(self: Arc<Self>) {
         let mut moved = BTreeMap::new();
         let mut pause = FIRST_PAUSE;
         loop {
-            let mut before = std::mem::take(&mut moved);
+            let before = std::mem::take(&mut moved);
             for queue in self.registry.queues().into_iter().take_while(|_| !self.scope.stop.is_cancelled()) {
+                let gains = queue.records.gains.load(Relaxed);
                 let owned: BTreeSet<i16> = (0..queue.partitions()).filter(|p| queue.ownership.held(*p).is_some()).collect();
-                let gained = &owned - &before.remove(&queue.uid).unwrap_or_default();
-                if gained.is_empty() || self.move_rows_of(&queue, &gained).await.is_ok() {
-                    moved.insert(queue.uid, owned);
+                let seen = (gains, owned.len());
+                if owned.is_empty() || before.get(&queue.uid) == Some(&seen) || self.move_rows_of(&queue, &owned).await.is_ok() {
+                    moved.insert(queue.uid, seen);
                 }
             }
             if self.scope.stop.run_until_cancelled(sleep(pause)).await.is_none() {

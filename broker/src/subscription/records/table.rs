@@ -31,6 +31,8 @@ pub struct RecordTable {
     /// Shared by every call of the table except `clear`.
     in_use: tokio::sync::RwLock<()>,
     leases: AtomicU64,
+    /// Counts the partitions that were claimed.
+    pub gains: AtomicU64,
     is_damaged: AtomicBool,
     /// False once a search has found no rows, until the table is used again.
     pub(super) may_have_rows: AtomicBool,
@@ -79,6 +81,7 @@ impl RecordTable {
             partitions: Mutex::default(),
             in_use: tokio::sync::RwLock::default(),
             leases: AtomicU64::new(0),
+            gains: AtomicU64::new(0),
             is_damaged: AtomicBool::new(false),
             may_have_rows: AtomicBool::new(true),
         }
@@ -95,6 +98,7 @@ impl RecordTable {
         if let Some(state) = self.partitions.lock().get(&partition) {
             *state.lease.lock() = None;
         }
+        self.gains.fetch_add(1, Relaxed);
         self.may_have_rows.store(true, Relaxed);
     }
 

@@ -38,6 +38,8 @@ const LAST_WRITES: Duration = Duration::from_secs(1);
 /// A former owner that has a new session deletes `calls` and creates it with its next request. So unless there are results, the node
 /// has to be missing for this long.
 const RENEWAL_TIME: Duration = Duration::from_secs(1);
+/// The subscriber waits no longer for the stack traces. A working store takes milliseconds.
+const RECALL_PATIENCE: Duration = Duration::from_secs(1);
 
 impl SubscriptionWorker {
     pub fn has_calls(&self) -> bool {
@@ -202,7 +204,7 @@ async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
     let finished = results.finished();
     // A result may make a dead letter, which gets the stack trace of its failure.
     if finished.iter().any(|result| !result.error.is_empty()) {
-        Box::pin(context.reporter.calls.recall(worker.partition())).await;
+        let _ = timeout(RECALL_PATIENCE, Box::pin(context.reporter.calls.recall(worker.partition()))).await;
     }
     for _ in 0..MAX_TRIES {
         match claim_results(worker, &finished, &[]).await.1 {

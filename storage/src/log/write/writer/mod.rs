@@ -249,10 +249,13 @@ impl LogWriter {
         }
     }
 
-    /// A full disk may still have room in the active segment, so a rejection only postpones this until the next sweep.
+    /// A full disk may have more room in the active segment than for a new one. This is then postponed until the next sweep.
     fn end_aged_segment(&mut self) -> Result<(), Failure> {
-        if let Some(active) = &self.active {
-            active.segment().note_cutoff(i64::MIN);
+        let Some(segment) = self.active.as_ref().map(ActiveSegment::segment) else { return Ok(()) };
+        segment.note_cutoff(i64::MIN);
+        let room = segment.file_len().saturating_sub(segment.end());
+        if self.log.shared.data.disk.free_bytes(&self.log.dir).is_ok_and(|free| free < room) {
+            return Ok(());
         }
         match self.roll(self.floor_epoch, &self.log.marks()) {
             Ok(_) | Err(Failure::Rejected(_)) => Ok(()),
