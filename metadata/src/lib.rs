@@ -60,4 +60,4 @@ pub use skip::PendingSkip;
 pub use store::MetadataStore;
 pub use subscriber::SubscriberRecord;
 pub use topics::{TopicsRecord, check_topics};
-pub use webhook::{MAX_SIGNING_SECRETS, SecretsRecord, SigningSecret, WebhookUrl, is_webhook};
+pub use webhook::{MAX_SIGNING_SECRETS, MIN_TOKEN_BYTES, SecretsRecord, SigningSecret, WebhookUrl, is_webhook};

@@ -1,10 +1,10 @@
 //! Webhook URLs and signing secrets. Neither their `Display` and `Debug` output nor any error here contains a secret.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
+use hqueue_protocol::key::key_hash;
 use hqueue_protocol::text::trim;
 use http::uri::PathAndQuery;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub const MAX_SIGNING_SECRETS: usize = 8;
 
 const MASK: &str = "***";
 /// A path segment of this length may be a token. The tokens of chat services have 24 characters or more, and words are shorter.
-const MIN_TOKEN_BYTES: usize = 16;
+pub const MIN_TOKEN_BYTES: usize = 16;
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -102,7 +102,7 @@ impl WebhookUrl {
 
     pub(crate) fn has_masked_path(&self) -> bool {
         let is_mask =
-            |segment: &str| segment.strip_prefix(MASK).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()));
+            |segment: &str| segment.strip_prefix(MASK).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_hexdigit()));
         self.path.split('/').any(is_mask)
     }
 
@@ -126,9 +126,9 @@ impl WebhookUrl {
         self.redacted().expose()
     }
 
-    /// The displayed form. A subscriber's URLs that look alike are numbered from 1, and all but the first show their number.
-    pub(crate) fn displayed(&self, number: usize) -> String {
-        let mask = if number > 1 { format!("{MASK}{number}") } else { MASK.to_owned() };
+    /// The displayed form. A label tells it from URLs that differ only in their tokens, and is far too short to reveal one.
+    fn displayed(&self, has_label: bool) -> String {
+        let mask = if has_label { format!("{MASK}{:06x}", key_hash(self.path.as_bytes()) >> 40) } else { MASK.to_owned() };
         let segments: Vec<_> = self.path.split('/').map(|part| if part.len() < MIN_TOKEN_BYTES { part } else { &mask }).collect();
         Self { path: segments.join("/"), ..self.redacted() }.expose()
     }
@@ -146,7 +146,7 @@ impl WebhookUrl {
 
 impl fmt::Display for WebhookUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.displayed(1))
+        f.write_str(&self.displayed(false))
     }
 }
 
@@ -217,22 +217,29 @@ fn unknown(url: &WebhookUrl) -> String {
 impl SubscriberRecord {
     /// Its addresses without the tokens in their paths, in the same order. Different addresses stay different.
     pub fn displayed_addresses(&self) -> Vec<String> {
-        let mut alike = BTreeMap::<String, Vec<WebhookUrl>>::new();
-        let mut display = |url: WebhookUrl| {
-            let earlier = alike.entry(url.to_string()).or_default();
-            let index = earlier.iter().position(|other| *other == url).unwrap_or(earlier.len());
-            let displayed = url.displayed(index + 1);
-            earlier.push(url);
-            displayed
+        let urls: Vec<_> = self.addresses.iter().map(|address| WebhookUrl::parse(address).ok()).collect();
+        let display = |(address, url): (&String, &Option<WebhookUrl>)| {
+            let Some(url) = url else { return address.clone() };
+            url.displayed(urls.iter().flatten().any(|other| other != url && other.to_string() == url.to_string()))
         };
-        self.addresses.iter().map(|address| WebhookUrl::parse(address).map_or_else(|_| address.clone(), &mut display)).collect()
+        self.addresses.iter().zip(&urls).map(display).collect()
     }
 
-    /// Replaces the displayed form of one of its URLs with the stored one. Any address whose path is not masked stays as it is.
-    pub fn restore_path<'a>(&'a self, address: &'a str) -> Result<&'a str, String> {
-        let Some(url) = WebhookUrl::parse(address).ok().filter(WebhookUrl::has_masked_path) else { return Ok(address) };
-        let found = self.addresses.iter().zip(self.displayed_addresses()).find(|(_, displayed)| *displayed == url.expose());
-        found.map(|(stored, _)| stored.as_str()).ok_or_else(|| unknown(&url))
+    /// Replaces a displayed form of one of its URLs with the stored one. Any address whose path is not masked stays as it is.
+    ///
+    /// A mask without a label stands for the only such URL that the list `given` does not name in another way. So a list means the same
+    /// when it is given again.
+    pub fn restore_path<'a>(&'a self, address: &'a str, given: &[String]) -> Result<&'a str, String> {
+        let Some(masked) = WebhookUrl::parse(address).ok().filter(WebhookUrl::has_masked_path) else { return Ok(address) };
+        let given: Vec<_> = given.iter().filter_map(|other| Some(WebhookUrl::parse(other).ok()?.stored())).collect();
+        let wanted = masked.expose();
+        let is_meant = |url: WebhookUrl| {
+            let labelled = url.displayed(true);
+            labelled == wanted || (url.to_string() == wanted && !given.contains(&labelled) && !given.contains(&url.stored()))
+        };
+        let mut found = self.addresses.iter().filter(|stored| WebhookUrl::parse(stored).is_ok_and(is_meant));
+        let (first, second) = (found.next(), found.next());
+        first.filter(|_| second.is_none()).map(String::as_str).ok_or_else(|| unknown(&masked))
     }
 }
 
@@ -270,16 +277,28 @@ mod tests {
 
     #[test]
     fn long_path_segments_are_hidden_and_restored() {
-        let urls = ["0123456789abcdef", "0123456789abcde", "0123456789abcdeg/x?***", "0123456789abcdeh"];
-        let record =
-            SubscriberRecord { addresses: urls.map(|rest| format!("http://a.test/T1/{rest}")).into(), ..Default::default() };
-        let displayed = record.displayed_addresses();
-        assert_eq!(displayed, ["***", "0123456789abcde", "***/x?***", "***2"].map(|rest| format!("http://a.test/T1/{rest}")));
-        for (displayed, stored) in displayed.iter().zip(&record.addresses) {
-            assert_eq!([record.restore_path(displayed), record.restore_path(stored)], [Ok(&**stored), Ok(&**stored)]);
+        let url = |rest: &str| format!("http://a.test/T1/{rest}");
+        let record = |addresses: &[String]| SubscriberRecord { addresses: addresses.to_vec(), ..Default::default() };
+        let restored = |stored: &[String], given: &[String]| -> Result<Vec<String>, String> {
+            given.iter().map(|address| record(stored).restore_path(address, given).map(str::to_owned)).collect()
+        };
+        let unlike = ["0123456789abcdef", "0123456789abcde", "0123456789abcdeg/x?***"].map(url);
+        let displayed = record(&unlike).displayed_addresses();
+        assert_eq!(displayed, ["***", "0123456789abcde", "***/x?***"].map(url));
+        assert_eq!(restored(&unlike, &displayed).unwrap(), unlike);
+        for unknown in ["***/y", "***0", "***?new"] {
+            assert!(restored(&unlike, &[url(unknown)]).is_err(), "{unknown}");
         }
-        for unknown in ["http://a.test/T2/***", "http://a.test/T1/***3", "http://a.test/T1/***?new"] {
-            assert!(record.restore_path(unknown).is_err(), "{unknown}");
+
+        let [a, b, c] = ["a", "b", "c"].map(|letter| url(&letter.repeat(16)));
+        let [a_and_b, b_and_c] = [[a, b.clone()], [b.clone(), c.clone()]];
+        let labelled = record(&a_and_b).displayed_addresses();
+        assert!(labelled[0] != labelled[1] && labelled.iter().all(|shown| shown.len() == url("***abcdef").len()), "{labelled:?}");
+        assert!(restored(&a_and_b, &[url("***")]).is_err());
+        for (stored, first) in [(&a_and_b[..], &labelled[1]), (&[b], &url("***"))] {
+            let given = [first.clone(), c.clone()];
+            assert_eq!(restored(stored, &given).unwrap(), b_and_c);
+            assert_eq!(restored(&b_and_c, &given).unwrap(), b_and_c);
         }
     }
 

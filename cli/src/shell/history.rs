@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
-use hqueue_metadata::WebhookUrl;
+use hqueue_metadata::MIN_TOKEN_BYTES;
 
 /// The file, in a folder that is made if it is not there. `None` without a home.
 pub(super) fn file() -> Option<io::Result<PathBuf>> {
@@ -16,9 +16,9 @@ pub(super) fn file() -> Option<io::Result<PathBuf>> {
 
 /// Lines with a password are not.
 pub(super) fn is_kept(line: &str) -> bool {
-    let is_secret = |word: &str| WebhookUrl::parse(word).is_ok_and(|url| url.tokens().next().is_some());
-    let has_secret_url =
-        line.split("://").skip(1).any(|url| url.contains(['@', '?'])) || line.split([' ', '\'', '"', '=', ',']).any(is_secret);
+    let has_long_segment =
+        |url: &str| url.split(' ').take(1).flat_map(|url| url.split('/').skip(1)).any(|part| part.len() >= MIN_TOKEN_BYTES);
+    let has_secret_url = line.split("://").skip(1).any(|url| url.contains(['@', '?']) || has_long_segment(url));
     let mut words = line.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '-');
     let has_token = words.any(|word| word.starts_with("hq_") && word.len() > 40);
     !line.trim().is_empty()
@@ -32,6 +32,16 @@ pub(super) fn is_kept(line: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_line_with_a_token_in_a_path_is_not_kept() {
+        assert!(is_kept("add_subscriber q s --address https://hooks.example.com/paid --notify a-long-name-of-a-queue"));
+        for url in
+            ["https://a.test/0123456789abcdef", "https://a.test:x/0123456789abcdef#a", "{a=>http://a.test/0123456=89abcdef}"]
+        {
+            assert!(!is_kept(&format!("add_subscriber q s {url}")), "{url}");
+        }
+    }
 
     #[test]
     fn passwords_are_not_kept() {

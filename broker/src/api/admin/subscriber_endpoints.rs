@@ -139,7 +139,8 @@ impl SubscriberEndpoints {
         let (mut addresses, mut urls) = (Vec::new(), Vec::new());
         for address in given {
             if is_webhook(address) {
-                let url = old.restore_path(address).and_then(|address| known.resolve(address)).map_err(Refusal::invalid)?;
+                let url =
+                    old.restore_path(address, given).and_then(|address| known.resolve(address)).map_err(Refusal::invalid)?;
                 self.records.check_endpoint(&url.dial_address())?;
                 if url.has_secrets() && addresses.contains(&url.stored()) {
                     return Err(Refusal::invalid(format!("{url} is given twice: URLs must differ in their host, port or path")));
