@@ -72,6 +72,17 @@ fn the_failures_of_a_subscriber_without_a_history_keep_their_responses_and_go_wi
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_failure_is_not_listed_for_long_after_its_message_has_expired() {
+    let (broker, receiver) = (Broker::start(), Receiver::start(|_, _| rejection("no account for ann")));
+    broker.run(&["create", "q", "--partitions", "1", "--ttl", "10s"]).text();
+    broker.subscribe("q", "s", &receiver.url(), &[]);
+    broker.put("q", 0, &["bad"]);
+    wait("it is listed", PATIENCE, || !attempts(&broker, &[]).is_empty());
+    wait("it has gone", PATIENCE + Duration::from_secs(60), || attempts(&broker, &[]).is_empty());
+}
+
+#[test]
 fn a_json_batch_is_found_by_its_webhook_id() {
     let (broker, receiver) = (Broker::start(), Receiver::start(|_, _| status("202")));
     broker.create("q", 1);

@@ -71,6 +71,8 @@ impl Reconciler {
     }
 
     async fn move_file(&self, file: &Path) -> io::Result<()> {
+        // A crash may have left an unfinished copy.
+        let _ = fs::remove_file(file.with_extension("tmp"));
         let opened = File::open(file)?;
         let mut by_queue = spawn_blocking(|| read_by_queue(opened)).await??;
         loop {

@@ -1,9 +1,11 @@
 //! Periodic checks for failures that would otherwise be silent: stalled workers, and messages that are about to expire unread.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::MetadataStore;
+use hqueue_protocol::id::MessageId;
 
 use super::letter_expiry::LetterExpiry;
 use crate::catalog::{Queue, QueueRegistry};
@@ -39,12 +41,44 @@ pub(super) async fn run(registry: Arc<QueueRegistry>) {
         registry.has_retries.notify_one();
         for queue in queues {
             registry.recount_letters(&queue).await;
+            forget_gone_failures(&queue).await;
             for subscription in queue.subscriptions() {
                 check(&queue, &subscription).await;
                 tokio::task::coop::consume_budget().await;
             }
         }
     }
+}
+
+/// Failures quote users' data, so memory keeps them no longer than the history does: until their messages have been removed.
+async fn forget_gone_failures(queue: &Queue) {
+    let mut failing = queue.subscriptions();
+    let mut partitions = BTreeSet::new();
+    failing.retain(|subscription| {
+        let own = subscription.reporter().calls.failed_partitions();
+        partitions.extend(&own);
+        !own.is_empty()
+    });
+    let mut first_ids = BTreeMap::new();
+    for partition in partitions {
+        first_ids.insert(partition, first_id(queue, partition).await);
+    }
+    let cutoff_ms = queue.store.now().cutoff_ms(queue.record().0.ttl_seconds.saturating_mul(1000));
+    for subscription in failing {
+        subscription.reporter().calls.forget_failures(|failure| match first_ids.get(&failure.partition) {
+            // A dead letter outlasts its message, and only the owner knows where a partition begins.
+            Some(Some(first)) => {
+                MessageId::from(failure.last) < *first && (!failure.is_redelivery || failure.ended_ms < cutoff_ms)
+            }
+            _ => !queue.owns(failure.partition) && failure.ended_ms < cutoff_ms,
+        });
+    }
+}
+
+/// No message of the partition is before this id. Returns `None` if this broker cannot tell.
+async fn first_id(queue: &Queue, partition: i16) -> Option<MessageId> {
+    let last = queue.store.committed(partition).ok().filter(|_| queue.owns(partition))?.last?;
+    Some(queue.store.statistics(partition).await.ok()?.first.unwrap_or(last.successor()))
 }
 
 async fn check(queue: &Queue, subscription: &Subscription) {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::key_hash;
 use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -26,6 +27,10 @@ const MAX_REPORTED: usize = 100;
 /// the space of their messages.
 const STORED_TRACES: u32 = 200;
 const TRACE_INTERVAL: Duration = Duration::from_secs(600);
+/// Beyond those, each task gets one per this time, so that a flood of one does not hide another's.
+const TRICKLE_MS: i64 = 10_000;
+/// Tasks share these by their hashes. That rarely costs a trace, and bounds a broker to about a hundred per second.
+const TRICKLE_SLOTS: u64 = 1024;
 /// The failures of a partition that a new owner reads. The memory for all partitions has room for a few times as many.
 const RECALLED: usize = 1000;
 /// A broker may take thousands of subscriptions over at once, and has to leave the store's connections to puts.
@@ -45,6 +50,20 @@ struct State {
     recent: Recent,
     thinning: Thinning,
     last_order: i64,
+    /// When each slot last had a trace stored.
+    trickles: BTreeMap<u64, Moment>,
+}
+
+impl State {
+    fn admits_trickle(&mut self, life: u64, what: &What, at: Moment) -> bool {
+        let What::Call(Call { details: Some(details), .. }) = what else { return false };
+        let slot = key_hash(details.topic.as_deref().unwrap_or_default().as_bytes()).wrapping_add(life) % TRICKLE_SLOTS;
+        let is_due = self.trickles.get(&slot).is_none_or(|last| !(0..TRICKLE_MS).contains(&at.0.saturating_sub(last.0)));
+        if is_due {
+            self.trickles.insert(slot, at);
+        }
+        is_due
+    }
 }
 
 impl CallLog {
@@ -144,7 +163,8 @@ impl Calls {
             && state.thinning.admits(subscriber, partition, &what)
             && is_stored
         {
-            let trace = trace.filter(|_| self.stored_traces.pass_up_to(STORED_TRACES).is_some());
+            let trace = trace
+                .filter(|_| self.stored_traces.pass_up_to(STORED_TRACES).is_some() || state.admits_trickle(self.life, &what, at));
             if journal.add(Noted { partition, subscriber, entry: LogEntry { at, order, what: copy_to_store(&mut what, trace) } })
             {
                 self.last_order.store(order, Relaxed);
@@ -283,8 +303,17 @@ impl Calls {
         Ok(attempts)
     }
 
+    /// The partitions of the failures that are in memory.
+    pub fn failed_partitions(&self) -> BTreeSet<i16> {
+        self.log.failures.partitions(self.life)
+    }
+
+    pub fn forget_failures(&self, is_gone: impl Fn(&Attempt) -> bool) {
+        self.log.failures.remove(self.life, is_gone);
+    }
+
     fn forget(&self) {
-        self.log.failures.remove(self.life);
+        self.forget_failures(|_| true);
         self.log.state.lock().recent.remove(self.life);
     }
 }

@@ -189,11 +189,16 @@ impl Failures {
         Some(HeldTrace { text, held_bytes: Arc::clone(&self.held_bytes) })
     }
 
-    pub(super) fn remove(&self, key: u64) {
+    pub(super) fn partitions(&self, key: u64) -> BTreeSet<i16> {
+        self.state.lock().log.newest_first(&key).map(|failure| failure.attempt.partition).collect()
+    }
+
+    pub(super) fn remove(&self, key: u64, is_gone: impl Fn(&Attempt) -> bool) {
         let mut state = self.state.lock();
-        let traced: usize = state.traced.remove(&key).iter().map(|failure| failure.bytes_with_trace()).sum();
+        let is_gone = |failure: &Arc<Kept>| is_gone(&failure.attempt);
+        let traced: usize = state.traced.remove(&key, is_gone).iter().map(|failure| failure.bytes_with_trace()).sum();
         state.traced_bytes -= traced;
-        let freed: usize = state.log.remove(&key).iter().map(|failure| failure.bytes()).sum();
+        let freed: usize = state.log.remove(&key, is_gone).iter().map(|failure| failure.bytes()).sum();
         state.bytes -= freed;
     }
 }

@@ -40,8 +40,12 @@ impl<K: Ord + Clone, T> FairLog<K, T> {
         self.change(&key, VecDeque::pop_front).map(|(_, entry)| entry)
     }
 
-    pub fn remove(&mut self, key: &K) -> Vec<T> {
-        self.change(key, |log| log.drain(..).map(|(_, entry)| entry).collect())
+    pub fn remove(&mut self, key: &K, is_removed: impl Fn(&T) -> bool) -> Vec<T> {
+        self.change(key, |log| {
+            let (removed, kept): (VecDeque<_>, _) = log.drain(..).partition(|(_, entry)| is_removed(entry));
+            *log = kept;
+            removed.into_iter().map(|(_, entry)| entry).collect()
+        })
     }
 
     pub fn newest_first(&self, key: &K) -> impl Iterator<Item = &T> {

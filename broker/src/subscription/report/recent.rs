@@ -52,7 +52,7 @@ impl Recent {
     }
 
     pub(super) fn remove(&mut self, key: u64) {
-        for (_, entry) in &self.entries.remove(&key) {
+        for (_, entry) in &self.entries.remove(&key, |_| true) {
             self.release(entry);
         }
     }

@@ -335,9 +335,13 @@ async fn a_flood_stores_all_its_failures_and_few_of_its_traces() {
         let failed = call(&[id(number)], &Outcome::Failed("no".into()), Some(0));
         rig.calls.note(0, What::Call(Call { trace: Some(format!("trace {}", number % 7)), ..failed }));
     }
-    let (listed, _) = rig.restart().await.pages(AttemptFilter::default(), 1000).await;
+    let mut other = Call { trace: Some("of another task".into()), ..call(&[id(300)], &Outcome::Failed("no".into()), Some(0)) };
+    other.details.as_mut().unwrap().topic = Some("other".into());
+    rig.calls.note(0, What::Call(other));
+    let (mut listed, _) = rig.restart().await.pages(AttemptFilter::default(), 1000).await;
+    assert_eq!(listed.remove(0).trace.unwrap(), "of another task");
     let traces: Vec<_> = listed.into_iter().rev().map(|attempt| attempt.trace).collect();
-    assert_eq!(traces, Vec::from_iter((0..300).map(|number| (number < 200).then(|| format!("trace {}", number % 7)))));
+    assert_eq!(traces, Vec::from_iter((0..300).map(|number| (number <= 200).then(|| format!("trace {}", number % 7)))));
 }
 
 #[tokio::test(start_paused = true)]
