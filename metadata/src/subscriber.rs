@@ -61,6 +61,9 @@ pub struct SubscriberRecord {
     /// by hand.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_match: Option<String>,
+    /// The same for the topics and prefixes of a subscriber with fixed endpoints. It is no longer stored once they have changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_topics: Option<String>,
     /// The time of the latest `resume`, in milliseconds since 1970. Each one raises it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_resume: Option<i64>,
@@ -101,14 +104,17 @@ impl SubscriberRecord {
 
     /// Rejects a fixed endpoint whose IP address the `destinations` option excludes. A name is checked whenever it is dialed.
     pub fn check_destinations(&self) -> Result<(), String> {
-        let public = AllowList::default().require_public();
-        for address in self.addresses.iter().filter(|_| self.options.is_public_only()) {
-            let dialed = if is_webhook(address) { WebhookUrl::parse(address)?.dial_address() } else { address.clone() };
-            public
-                .check_name(&dialed)
-                .map_err(|denied| format!("cannot push to {dialed} while the option destinations is public: {denied}"))?;
+        self.addresses.iter().try_for_each(|address| self.check_destination(address))
+    }
+
+    /// The same for any endpoint.
+    pub fn check_destination(&self, address: &str) -> Result<(), String> {
+        if !self.options.is_public_only() {
+            return Ok(());
         }
-        Ok(())
+        let dialed = if is_webhook(address) { WebhookUrl::parse(address)?.dial_address() } else { address.to_owned() };
+        let checked = AllowList::default().require_public().check_name(&dialed);
+        checked.map_err(|denied| format!("cannot push to {dialed} while the option destinations is public: {denied}"))
     }
 
     /// Compares what a command or a registration sets, and not the fields that brokers change on their own.
@@ -157,6 +163,17 @@ impl SubscriberRecord {
     pub fn set_created(&mut self, now_ms: i64) {
         self.created = now_ms;
         self.first_match = seal_match(&self.options.filter);
+        self.first_topics = self.seal_topics();
+    }
+
+    /// Whether it has fixed endpoints and topics or prefixes, and is known never to have had other topics.
+    pub fn has_first_topics(&self) -> bool {
+        self.first_topics.is_some() && self.first_topics == self.seal_topics()
+    }
+
+    fn seal_topics(&self) -> Option<String> {
+        let prefixes = self.options.filter.topic_prefixes.iter().map(|prefix| [prefix, &b"*"[..]].concat());
+        seal(&Vec::from_iter(self.topics.iter().cloned().chain(prefixes))).filter(|_| !self.addresses.is_empty())
     }
 
     /// Whether it has conditions on headers, and is known never to have had others.
@@ -205,6 +222,20 @@ mod tests {
             payload = record.to_payload();
             String::from_utf8(SubscriberRecord::from_payload(&payload).unwrap().topics.concat()).unwrap()
         })
+    }
+
+    #[test]
+    fn any_change_of_the_topics_ends_the_first_topics() {
+        let stored = r#"{"addresses": ["host:1"], "topics": ["t"], "first_topics": "SEAL"}"#;
+        let mut record = SubscriberRecord::from_payload(stored.as_bytes()).unwrap();
+        assert!(!record.has_first_topics());
+        record.set_created(1);
+        assert_eq!(record.first_topics, Some(format!("{:x}", key_hash(b"t"))));
+        for (topic, is_first) in [("t", true), ("u", false), ("t", false)] {
+            record.set_operator_topics(vec![topic.into()]);
+            record = SubscriberRecord::from_payload(&record.to_payload()).unwrap();
+            assert_eq!(record.has_first_topics(), is_first, "{topic}");
+        }
     }
 
     #[test]

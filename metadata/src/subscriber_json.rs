@@ -60,6 +60,7 @@ impl Serialize for SubscriberRecord {
         let filter = self.options.filter.clone();
         let paused_topics = self.options.paused_topics().map(<[u8]>::to_vec).collect();
         let mut stored = Stored { paused_topics, record: self.clone(), ..Stored::default() };
+        stored.record.first_topics.take_if(|_| !self.has_first_topics());
         let has_public_addresses = self.options.is_public_only() && !addresses.is_empty();
         if filter.is_empty() && !has_public_addresses {
             stored.addresses = Some(addresses.into());

@@ -44,6 +44,7 @@ fn a_subscriber_that_is_added_over_http_calls_only_public_addresses() {
     add(json!({"name": "ip", "addresses": [internal.url()]})).problem(400, "destinations");
     add(json!({"name": "later"})).ok();
     http.send("PATCH", "queues/q/subscribers/later", json!({"addresses": [internal.url()]})).problem(400, "destinations");
+    broker.run(&["subscribe", "q", "--name", "later"]).refused(1, &["destinations"]);
     add(json!({"name": "name", "addresses": [internal.url().replace("127.0.0.1", "localhost")]})).ok();
     let result = http.post("queues/q/subscribers/name/test", json!({"topic": "ping", "value": "0"}));
     assert!(text(&result["error"]).contains("not public") && internal.requests().is_empty(), "{result}");
@@ -74,12 +75,15 @@ fn tokens_in_paths_are_hidden_and_exported_definitions_keep_them() {
     }
 
     let http = Http::new(&broker);
-    let displayed = ["***", "***2"].map(|mask| format!("{}/T1/{mask}", receiver.url()));
-    assert_eq!(http.get("queues/q/subscribers/s")["addresses"], json!(displayed));
+    let displayed: [String; 2] = serde_json::from_value(http.get("queues/q/subscribers/s")["addresses"].clone()).unwrap();
     let exported = broker.run(&["definitions", "q"]).text().to_owned();
     broker.run_with(&["apply", "-", "--yes"], exported.as_bytes()).text();
-    broker.run(&["set_subscriber", "q", "s", "--address", &displayed[1]]).text();
-    broker.run(&["set_subscriber", "q", "s", "--address", &displayed[1]]).refused(1, &["give the full URL"]);
+    let masked = format!("{}/T1/***", receiver.url());
+    for address in [&displayed[1], &displayed[1], &masked] {
+        broker.run(&["set_subscriber", "q", "s", "--address", address]).text();
+    }
+    assert_eq!(http.get("queues/q/subscribers/s")["addresses"], json!([masked]));
+    broker.run(&["set_subscriber", "q", "s", "--address", &displayed[0]]).refused(1, &["give the full URL"]);
     http.post("queues/q/subscribers/s/test", json!({"topic": "ping", "value": "ping"}));
     let ping = receiver.requests().into_iter().find(|request| request.body == "ping").unwrap();
     assert!(ping.line.contains(TOKENS[1]), "{}", ping.line);

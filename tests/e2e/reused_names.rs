@@ -80,6 +80,9 @@ fn another_customers_letter_is_not_found_by_its_id_and_an_operator_can_scan_it()
     let broker = start();
     let line = broker.run(&words("dlq list q s --key acme --format json")).json();
     let globex = recreate(&broker, "--match hq-key=globex");
+    let job = Http::new(&broker).get(&format!("queues/q/jobs/{}?subscriber=s", line["job_id"].as_str().unwrap()));
+    assert_eq!(json!([job["state"], job["error"]]), json!(["skipped", null]));
+    assert_eq!(broker.metrics().sum("hqueue_dead_letters", &[]), 1.0);
     let ids = json!({"ids": [{"partition": 0, "id": line["id"]}]});
     let http = Http::new(&broker);
     assert_eq!(http.post("queues/q/subscribers/s/dead-letters/redrive", &ids)["accepted"], 0);

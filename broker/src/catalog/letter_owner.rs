@@ -3,18 +3,19 @@
 //! A letter has only its subscriber's name. It is *left out* if the present subscriber's topics or conditions on headers exclude it, and
 //! it is not that subscriber's own. Two facts show whose it is:
 //!
-//! - A subscriber that still has its first conditions on headers cannot have made a letter that they exclude. This needs no clock.
+//! - A subscriber that still has its first topics, or its first conditions on headers, cannot have made a letter that they exclude. This needs no clock.
 //! - Otherwise it owns the letters that were stored since it was added.
 //!
 //! Whatever reads letters applies the rule to each. Counts and drops use the index, in which those letters are set apart.
 
 use std::sync::Arc;
 
+use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
 
 use super::letter_format::{self, TOPIC};
-use super::{LetterIndex, RetryMark};
+use super::{LetterIndex, Queue, RetryMark};
 use crate::partition::HiddenMessages;
 use crate::subscription::Recipient;
 
@@ -24,7 +25,9 @@ impl Recipient {
         let is_earlier =
             RetryMark::read(&header).map_or(stored_id.timestamp < self.created, |mark| mark.subscriber_created != self.created);
         let has_topic = || self.filter.matches_topic(&self.topics, header(TOPIC).unwrap_or_default());
-        self.leaves_out_offer(&header) || (is_earlier && (self.excludes(&header) || !has_topic()))
+        self.leaves_out_offer(&header)
+            || (is_earlier && self.excludes(&header))
+            || ((is_earlier || self.has_first_topics) && !has_topic())
     }
 
     /// The same for the message of an offer, which does not say when its letter was stored.
@@ -35,6 +38,14 @@ impl Recipient {
     fn excludes<'a>(&self, header: impl Fn(&str) -> Option<&'a [u8]>) -> bool {
         let mut conditions = self.filter.headers.iter();
         conditions.any(|(name, value)| header(name) != Some(value.as_slice()) && !letter_format::replaces_header(name))
+    }
+}
+
+impl Queue {
+    /// Whether a letter of this queue belongs to an earlier subscriber than the one that has its name now.
+    pub fn leaves_out(&self, stored_id: MessageId, letter: &TMessage) -> bool {
+        let subscriber = String::from_utf8_lossy(letter.topic.as_deref().unwrap_or_default());
+        self.recipient(&subscriber).leaves_out(stored_id, |name| letter_format::header(letter, name))
     }
 }
 
@@ -58,7 +69,6 @@ mod tests {
 
     use hqueue_metadata::SubscriberRecord;
     use hqueue_protocol::filter::Filter;
-    use hqueue_protocol::generated::TMessage;
 
     use super::*;
 
@@ -111,8 +121,10 @@ mod tests {
     fn topics_and_prefixes_exclude_earlier_letters() {
         for (topic, prefix, is_excluded) in [("order.paid", "x", false), ("x", "order.", false), ("order", "user.", true)] {
             let filter = Filter::default().topic_prefix(prefix);
-            let recipient = Recipient { topics: vec![topic.into()], ..recipient(filter.clone(), filter) };
+            let mut recipient = Recipient { topics: vec![topic.into()], ..recipient(filter.clone(), filter) };
             assert_eq!(left_out(&recipient, &letter("acme")), [is_excluded, false]);
+            recipient.has_first_topics = true;
+            assert_eq!(left_out(&recipient, &letter("acme")), [is_excluded; 2]);
         }
     }
 

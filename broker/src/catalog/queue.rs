@@ -23,7 +23,7 @@ use crate::delayed::Scheduler;
 use crate::memory::{Budget, ReleaseBudget, Tenant};
 use crate::partition::{CommitWaiters, TopicFilter, number_after};
 use crate::refusal::Refusal;
-use crate::subscription::{Journal, RecordTable, Subscription, SubscriptionWorker, TASK_SUBSCRIBER, Unread};
+use crate::subscription::{Journal, Recipient, RecordTable, Subscription, SubscriptionWorker, TASK_SUBSCRIBER, Unread};
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
@@ -263,6 +263,11 @@ impl Queue {
 
     pub fn subscription(&self, name: &str) -> Result<Arc<Subscription>, Refusal> {
         self.subscriptions.read().get(name).cloned().ok_or_else(|| Refusal::no_subscriber(self.name.as_str(), name))
+    }
+
+    /// Decides which dead letters with this name belong to the present subscriber, if there is one.
+    pub fn recipient(&self, subscriber: &str) -> Arc<Recipient> {
+        self.subscriptions.read().get(subscriber).map(|found| Arc::clone(&found.reporter().recipient.lock())).unwrap_or_default()
     }
 
     /// Whether the subscription has a worker for each partition that it reads on this broker.

@@ -115,8 +115,7 @@ impl QueueRegistry {
         };
         let Some(index) = &letters.letters else { return };
         for LetterSummary { subscriber, .. } in index.summaries() {
-            let recipient = queue.subscription(&subscriber).map(|found| Arc::clone(&found.reporter().recipient.lock()));
-            if index.set_apart(&letters.store, &subscriber, &recipient.unwrap_or_default()).await.is_err() {
+            if index.set_apart(&letters.store, &subscriber, &queue.recipient(&subscriber)).await.is_err() {
                 return;
             }
         }

@@ -18,7 +18,12 @@ use crate::refusal::Refusal;
 const INDEXING_TIME: Duration = Duration::from_secs(4);
 
 /// Returns each subscriber's latest removed letter for one message, from a dead-letter queue that this broker owns.
-pub async fn find_former_local(letters: &Queue, partition: i16, id: MessageId) -> Result<Vec<FormerLetter>, Refusal> {
+pub async fn find_former_local(
+    queue: &Queue,
+    letters: &Queue,
+    partition: i16,
+    id: MessageId,
+) -> Result<Vec<FormerLetter>, Refusal> {
     let index = index_of(letters)?;
     if !index.index_drained(&*letters.store, INDEXING_TIME).await? {
         return Err(Refusal::busy("its removed dead letters are still being indexed"));
@@ -26,6 +31,9 @@ pub async fn find_former_local(letters: &Queue, partition: i16, id: MessageId) -
     let mut latest = BTreeMap::new();
     for removed in index.removed_of_message(partition, id) {
         let Some(Ok(letter)) = read_at(letters, removed.letter, letter_format::decode).await? else { continue };
+        if queue.leaves_out(removed.letter, &letter) {
+            continue;
+        }
         let (attempts, error) = letter_format::attempts_and_error(&letter);
         let former = FormerLetter {
             subscriber: letter.topic.unwrap_or_default(),

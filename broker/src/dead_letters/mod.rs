@@ -120,7 +120,7 @@ impl DeadLetters {
     pub async fn find(&self, queue: &Queue, partition: i16, id: MessageId) -> Result<Vec<TKeptLetter>, Refusal> {
         match self.locate(Origin::Client, queue).await? {
             Location::Absent => Ok(Vec::new()),
-            Location::Local(letters) => find_local(&letters, partition, id).await,
+            Location::Local(letters) => find_local(queue, &letters, partition, id).await,
             Location::Remote(owner) => {
                 let queue_name = dead_letter_queue(queue.name.as_str()).into_bytes();
                 Ok(owner.call::<FindDeadLetters>(&FindDeadLettersArgs { queue_name, partition, id: wire_id(id) }).await?)
@@ -138,7 +138,7 @@ impl DeadLetters {
     ) -> Result<Vec<FormerLetter>, Refusal> {
         match self.locate(origin, queue).await? {
             Location::Absent => Ok(Vec::new()),
-            Location::Local(letters) => former::find_former_local(&letters, partition, id).await,
+            Location::Local(letters) => former::find_former_local(queue, &letters, partition, id).await,
             Location::Remote(owner) => ask(&owner, FindFormerLetters { queue: queue.name.to_string(), partition, id }).await,
         }
     }

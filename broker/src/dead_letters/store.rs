@@ -165,10 +165,13 @@ pub async fn read_many(queue: &Queue, ids: &[MessageId], max_bytes: usize) -> Re
 }
 
 /// Returns every subscriber's dead letter for one message.
-pub async fn find_local(queue: &Queue, partition: i16, id: MessageId) -> Result<Vec<TKeptLetter>, Refusal> {
+pub async fn find_local(parent: &Queue, queue: &Queue, partition: i16, id: MessageId) -> Result<Vec<TKeptLetter>, Refusal> {
     let mut found = Vec::new();
     for (subscriber, at) in index_of(queue)?.of_message(partition, id) {
         let Some(letter) = read_at(queue, at, letter_format::decode).await? else { continue };
+        if letter.as_ref().is_ok_and(|letter| parent.leaves_out(at, letter)) {
+            continue;
+        }
         let pending =
             index_of(queue)?.with_pending(&String::from_utf8_lossy(&subscriber), |pending| pending.get((partition, id)));
         // The index has the later due time of a job that is deferred.

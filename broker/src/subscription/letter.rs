@@ -20,6 +20,7 @@ pub struct Recipient {
     pub topics: Vec<Vec<u8>>,
     pub filter: Filter,
     pub has_first_match: bool,
+    pub has_first_topics: bool,
 }
 
 impl Recipient {
@@ -29,6 +30,7 @@ impl Recipient {
             topics: record.topics.clone(),
             filter: record.options.filter.clone(),
             has_first_match: record.has_first_match(),
+            has_first_topics: record.has_first_topics(),
         }
     }
 

@@ -231,7 +231,9 @@ impl MessageAdmin {
         if let Some(owner) = self.broker.router.owner(context.origin, &letters, 0, Access::Write).await? {
             return Ok(owner.call::<rpc::FindDeadLetters>(&args).await?);
         }
-        dead_letters::find_local(&letters, args.partition, read_id(&args.id)?).await
+        let name = letters.name.dead_letter_of().unwrap_or_else(|| letters.name.clone());
+        let queue = self.broker.registry.find(name.as_str().as_bytes()).await?;
+        dead_letters::find_local(&queue, &letters, args.partition, read_id(&args.id)?).await
     }
 
     pub async fn find_former_letters(

@@ -168,6 +168,12 @@ pub struct Found<'a> {
 }
 
 impl Found<'_> {
+    /// Refuses an address that the broker would never call for this subscriber.
+    pub fn check_destination(&self, address: &str) -> Result<(), Refusal> {
+        let checked = self.stored.as_ref().map_or(Ok(()), |stored| stored.check_destination(address));
+        checked.map_err(|why| Refusal::invalid(format!("{why}; attach instead, or run set_subscriber --destinations any")))
+    }
+
     /// Lets other commands run after [`Enrollment::enroll`]. The caller then has to [confirm](Enrollment::confirm) its registration.
     pub fn unlock(&mut self) {
         self.lock = None;

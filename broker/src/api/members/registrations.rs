@@ -97,6 +97,9 @@ impl Registrations {
         let name = wanted.name.clone();
         self.enrollment.records.check_endpoint(&endpoint.address)?;
         let found = self.enrollment.find(&queue, &mut wanted).await?;
+        if !wanted.is_returning {
+            found.check_destination(&endpoint.address)?;
+        }
         // A second registration of the same address comes from a restarted process.
         for replaced in self.leases.remove_if(|r| r.belongs_to(&queue, &name) && r.address == endpoint.address) {
             replaced.remove_nodes().await;

@@ -32,6 +32,9 @@ impl DeadLetterMetrics {
         let _ = deadline.run(index.forget_expired(&queue.store)).await;
         let ttl_seconds = queue.record().0.ttl_seconds;
         let subscribed = queues.get(source.as_str().as_bytes());
+        if let Some(subscribed) = &subscribed {
+            deadline.run(queues.recount_letters(subscribed)).await;
+        }
         for summary in index.summaries() {
             // Letters outlast a subscriber that was deleted.
             if subscribed.as_ref().is_some_and(|queue| queue.subscription(&summary.subscriber).is_err()) {
