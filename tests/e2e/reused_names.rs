@@ -1,9 +1,10 @@
 //! The dead letters of a deleted subscriber, once another one has its name.
 
+use hqueue_tests::clock::LateClock;
 use hqueue_tests::http::Http;
 use hqueue_tests::letters::{letters, values};
 use hqueue_tests::webhook::{Receiver, status};
-use hqueue_tests::{Broker, PATIENCE, wait};
+use hqueue_tests::{Broker, PATIENCE, Setup, wait};
 use serde_json::json;
 
 fn words(line: &str) -> Vec<&str> {
@@ -90,6 +91,22 @@ fn another_customers_letter_is_not_found_by_its_id_and_an_operator_can_scan_it()
     assert_eq!(broker.run(&["retry", "q", line["job_id"].as_str().unwrap(), "--subscriber", "s"]).code, Some(1));
     assert!(globex.requests().is_empty());
     assert_eq!(values(&broker.run(&words("scan q.dlq --format json")).json_lines()), ["acme", "globex"]);
+}
+
+#[test]
+fn another_customers_letter_is_left_out_although_the_clock_has_stepped_back() {
+    let (clock, broker) = LateClock::start(Setup::default());
+    let rejecting = Receiver::start(|_, _| status("422\r\nwebhook-delivery: abort-message"));
+    run(&broker, &format!("add_subscriber q s --address {} --from latest", rejecting.url()));
+    for customer in ["acme", "globex"] {
+        run(&broker, &format!("put q --topic t --key {customer} {customer}"));
+    }
+    wait("both are dead", PATIENCE, || letters(&broker, "q", "s").len() == 2);
+    clock.set("-490m");
+    recreate(&broker, "--match hq-key=globex");
+    assert_has_only(&broker, &["globex"]);
+    run(&broker, "dlq drop q s --yes");
+    assert_eq!(values(&broker.run(&words("scan q.dlq --format json")).json_lines()), ["acme"]);
 }
 
 #[test]

@@ -7,7 +7,6 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use hqueue_delivery::TopicId;
-use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::stored::StoredMessage;
@@ -170,31 +169,45 @@ impl LetterIndex {
         Ok(())
     }
 
-    /// Takes the letters that the present subscriber of a name leaves out from all lookups and counts, and puts the others back.
-    /// It reads them only if the subscriber has changed and some are older than it. It is cancel-safe.
-    pub async fn set_apart(&self, store: &Arc<dyn QueueStore>, name: &str, recipient: &Arc<Recipient>) -> Result<(), StoreError> {
-        let recipient = Some(recipient).filter(|recipient| recipient.is_selective());
-        let first = match self.state.lock().subscribers.get(name.as_bytes()) {
-            Some(letters) if letters.recipient.as_ref() != recipient => letters.first_id(),
-            _ => return Ok(()),
-        };
-        let mut left_out = Vec::new();
-        if let Some((recipient, first)) = recipient.zip(first).filter(|(recipient, first)| first.timestamp < recipient.created) {
-            let filter = TopicFilter::new(vec![name.into()], Filter::default());
-            let mut scanner = MessageScanner::new(Arc::clone(store), 0, filter, first, MessageId::MAX);
-            loop {
-                scanner.fill_cold(u32::MAX, READ_BYTES).await?;
-                let slices = scanner.take(u32::MAX, usize::MAX)?;
-                if slices.is_empty() {
-                    break;
-                }
-                let letters = slices.iter().flat_map(|slice| slice.messages()).flatten();
-                let found = letters.filter(|letter| recipient.leaves_out(letter.id, |name| letter.header(name)));
-                left_out.extend(found.map(|letter| (letter.id, letter.header(letter_format::TOPIC).unwrap_or_default().into())));
+    /// Takes the letters that these subscribers leave out from all lookups and counts, and puts the others back. It is cancel-safe.
+    ///
+    /// One pass over the queue serves all selective subscribers that have changed, because a start may find thousands of them.
+    pub async fn set_apart(
+        &self,
+        store: &Arc<dyn QueueStore>,
+        recipients: Vec<(&[u8], Arc<Recipient>)>,
+    ) -> Result<(), StoreError> {
+        let mut changed = BTreeMap::new();
+        let mut first = MessageId::MAX;
+        for (name, recipient) in recipients {
+            let mut state = self.state.lock();
+            let Some(letters) = state.subscribers.get_mut(name) else { continue };
+            if !recipient.is_selective() {
+                letters.set_apart(None, Vec::new());
+            } else if letters.recipient.as_ref() != Some(&recipient) {
+                first = first.min(letters.first_id().unwrap_or(first));
+                changed.insert(name, (recipient, Vec::new()));
             }
         }
-        if let Some(letters) = self.state.lock().subscribers.get_mut(name.as_bytes()) {
-            letters.set_apart(recipient.cloned(), left_out);
+        let mut scanner = MessageScanner::new(Arc::clone(store), 0, TopicFilter::default(), first, MessageId::MAX);
+        let mut has_more = first < MessageId::MAX;
+        while has_more {
+            scanner.fill_cold(u32::MAX, READ_BYTES).await?;
+            let slices = scanner.take(u32::MAX, usize::MAX)?;
+            has_more = !slices.is_empty();
+            for letter in slices.iter().flat_map(|slice| slice.messages()).flatten() {
+                if let Some((recipient, left_out)) = changed.get_mut(letter.topic)
+                    && recipient.leaves_out(letter.id, |name| letter.header(name))
+                {
+                    left_out.push((letter.id, letter.header(letter_format::TOPIC).unwrap_or_default().into()));
+                }
+            }
+        }
+        let mut state = self.state.lock();
+        for (name, (recipient, left_out)) in changed {
+            if let Some(letters) = state.subscribers.get_mut(name) {
+                letters.set_apart(Some(recipient), left_out);
+            }
         }
         Ok(())
     }

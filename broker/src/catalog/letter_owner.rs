@@ -6,7 +6,7 @@
 //! - A subscriber that still has its first topics, or its first conditions on headers, cannot have made a letter that they exclude. This needs no clock.
 //! - Otherwise it owns the letters that were stored since it was added.
 //!
-//! Whatever reads letters applies the rule to each. Counts and drops use the index, in which those letters are set apart.
+//! Whatever reads letters applies the rule to each. Counts use the index, in which those letters are set apart.
 
 use std::sync::Arc;
 

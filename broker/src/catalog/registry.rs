@@ -10,9 +10,9 @@ use parking_lot::RwLock;
 use tokio::sync::Notify;
 use tokio::sync::watch;
 
+use super::Queue;
 use super::letter_format::dead_letter_queue;
 use super::losses::Losses;
-use super::{LetterSummary, Queue};
 use crate::memory::Footprint;
 use crate::refusal::Refusal;
 
@@ -114,11 +114,9 @@ impl QueueRegistry {
             return;
         };
         let Some(index) = &letters.letters else { return };
-        for LetterSummary { subscriber, .. } in index.summaries() {
-            if index.set_apart(&letters.store, &subscriber, &queue.recipient(&subscriber)).await.is_err() {
-                return;
-            }
-        }
+        let names: Vec<String> = index.summaries().into_iter().map(|summary| summary.subscriber).collect();
+        let recipients = names.iter().map(|name| (name.as_bytes(), queue.recipient(name))).collect();
+        let _ = index.set_apart(&letters.store, recipients).await;
     }
 
     /// The queues that failed to open or are still being opened, sorted by name.

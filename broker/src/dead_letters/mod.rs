@@ -102,7 +102,7 @@ impl DeadLetters {
             return Ok(None);
         };
         let recipient = Arc::new(self.recipient(queue.as_str(), name.as_str()).await?.unwrap_or_default());
-        index.set_apart(&letters.store, name.as_str(), &recipient).await?;
+        index.set_apart(&letters.store, vec![(subscriber, Arc::clone(&recipient))]).await?;
         Ok(Some(Arc::new(OwnLetters { index: Arc::clone(index), recipient })))
     }
 

@@ -35,6 +35,8 @@ pub(super) struct Letter {
 pub struct Selection<'a> {
     pub(super) letters: &'a Queue,
     pub(super) subscriber: &'a str,
+    /// Some letters with its name may be an earlier subscriber's.
+    is_selective: bool,
     /// Empty means all.
     wanted: HashSet<(i16, MessageId)>,
     /// Where the wanted letters are stored.
@@ -63,34 +65,48 @@ impl<'a> Selection<'a> {
         let wanted = wanted.ok_or_else(|| Refusal::invalid("a dead letter is identified by its partition and its id"))?;
         let end = letters.store.committed(0)?.last.map_or(MessageId::MIN, MessageId::successor);
         let oldest = letters.letters.as_ref().and_then(|index| index.oldest(subscriber)).unwrap_or(end);
+        let is_selective = own.as_ref().is_some_and(|own| own.recipient.is_selective());
         let filter = TopicFilter::new(vec![subscriber.into()], Default::default()).among_letters(own);
         let start = oldest.max(resumed_at.unwrap_or(oldest));
         let scanner = MessageScanner::new(Arc::clone(&letters.store), 0, filter, start, end);
         let place = |&(partition, id)| letters.letters.as_ref()?.id_of(&Key { subscriber: subscriber.into(), partition, id });
         let places = wanted.iter().filter_map(place).filter(|at| (start..end).contains(at)).collect();
-        Ok(Self { letters, subscriber, wanted, places, resumed_at, start, end, scanner })
+        Ok(Self { letters, subscriber, is_selective, wanted, places, resumed_at, start, end, scanner })
     }
 
-    /// Removes the selected dead letters, and returns how many there were. The index has their keys, so none is read.
-    pub async fn remove(self) -> Result<i32, Refusal> {
+    /// Removes the selected dead letters, and returns how many there were.
+    pub async fn remove(mut self) -> Result<i32, Refusal> {
         // The index still lists an expired letter for a while.
-        let (Some(index), Some(first)) = (&self.letters.letters, self.letters.store.statistics(0).await?.first) else {
-            return Ok(0);
-        };
+        let Some(first) = self.letters.store.statistics(0).await?.first else { return Ok(0) };
         let mut from = first.max(self.start);
         let mut removed = 0;
         loop {
-            let page: Vec<_> = if self.wanted.is_empty() {
-                index.page(self.subscriber, from..self.end, REMOVE_LETTERS)
-            } else {
-                let places = self.places.range(from..);
-                places.flat_map(|at| index.page(self.subscriber, *at..at.successor(), 1)).take(REMOVE_LETTERS).collect()
-            };
+            let page = self.keys(from).await?;
             let Some((last, _)) = page.last() else { return Ok(to_i32(removed)) };
             from = last.successor();
             let keys: Vec<Key> = page.into_iter().map(|(_, key)| key).collect();
             removed += store::remove(self.letters, &keys, Removal::Dropped).await?.len();
         }
+    }
+
+    /// The next page of keys, each with its letter's id. They come from the index, unless each letter's owner has to be checked.
+    async fn keys(&mut self, mut from: MessageId) -> Result<Vec<(MessageId, Key)>, Refusal> {
+        let Some(index) = &self.letters.letters else { return Ok(Vec::new()) };
+        if self.is_selective {
+            let mut page = Vec::new();
+            while page.len() < REMOVE_LETTERS {
+                let letters = self.read(from).await?;
+                let Some(last) = letters.last() else { break };
+                from = last.stored_id.successor();
+                page.extend(letters.into_iter().map(|letter| (letter.stored_id, letter.key)));
+            }
+            return Ok(page);
+        }
+        if !self.is_named() {
+            return Ok(index.page(self.subscriber, from..self.end, REMOVE_LETTERS));
+        }
+        let places = self.places.range(from..);
+        Ok(places.flat_map(|at| index.page(self.subscriber, *at..at.successor(), 1)).take(REMOVE_LETTERS).collect())
     }
 
     pub(super) const fn resumed_at(&self) -> Option<MessageId> {
