@@ -73,13 +73,17 @@ fn the_failures_of_a_subscriber_without_a_history_keep_their_responses_and_go_wi
 
 #[test]
 #[ignore = "slow"]
-fn a_failure_is_not_listed_for_long_after_its_message_has_expired() {
+fn an_error_is_not_shown_for_long_after_its_message_has_expired() {
     let (broker, receiver) = (Broker::start(), Receiver::start(|_, _| rejection("no account for ann")));
     broker.run(&["create", "q", "--partitions", "1", "--ttl", "10s"]).text();
     broker.subscribe("q", "s", &receiver.url(), &[]);
     broker.put("q", 0, &["bad"]);
     wait("it is listed", PATIENCE, || !attempts(&broker, &[]).is_empty());
-    wait("it has gone", PATIENCE + Duration::from_secs(60), || attempts(&broker, &[]).is_empty());
+    let id = text(&attempts(&broker, &[])[0]["id"]).to_owned();
+    let commands = [&["attempts", "q", "s"][..], &["status", "q"], &["explain", "q", "0", &id]];
+    let shows_it = |command: &[&str]| broker.run(&[command, &["--format", "json"]].concat()).text().contains("for ann");
+    wait("each command shows it", PATIENCE, || commands.into_iter().all(shows_it));
+    wait("it has gone", PATIENCE + Duration::from_secs(90), || !commands.into_iter().any(shows_it));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Periodic checks for failures that would otherwise be silent: stalled workers, and messages that are about to expire unread.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ pub(super) async fn run(registry: Arc<QueueRegistry>) {
         registry.has_retries.notify_one();
         for queue in queues {
             registry.recount_letters(&queue).await;
-            forget_gone_failures(&queue).await;
+            forget_gone_errors(&queue).await;
             for subscription in queue.subscriptions() {
                 check(&queue, &subscription).await;
                 tokio::task::coop::consume_budget().await;
@@ -50,28 +51,27 @@ pub(super) async fn run(registry: Arc<QueueRegistry>) {
     }
 }
 
-/// Failures quote users' data, so memory keeps them no longer than the history does: until their messages have been removed.
-async fn forget_gone_failures(queue: &Queue) {
-    let mut failing = queue.subscriptions();
-    let mut partitions = BTreeSet::new();
-    failing.retain(|subscription| {
-        let own = subscription.reporter().calls.failed_partitions();
-        partitions.extend(&own);
-        !own.is_empty()
-    });
+/// Errors quote users' data, so memory keeps them no longer than the history does: until their messages have been removed.
+async fn forget_gone_errors(queue: &Queue) {
+    let cutoff = Moment(queue.store.now().cutoff_ms(queue.record().0.ttl_seconds.saturating_mul(1000)));
     let mut first_ids = BTreeMap::new();
-    for partition in partitions {
-        first_ids.insert(partition, first_id(queue, partition).await);
-    }
-    let cutoff_ms = queue.store.now().cutoff_ms(queue.record().0.ttl_seconds.saturating_mul(1000));
-    for subscription in failing {
-        subscription.reporter().calls.forget_failures(|failure| match first_ids.get(&failure.partition) {
-            // A dead letter outlasts its message, and only the owner knows where a partition begins.
-            Some(Some(first)) => {
-                MessageId::from(failure.last) < *first && (!failure.is_redelivery || failure.ended_ms < cutoff_ms)
+    for subscription in queue.subscriptions() {
+        let reporter = subscription.reporter();
+        let partitions = reporter.failed_partitions();
+        for &partition in &partitions {
+            if let Entry::Vacant(entry) = first_ids.entry(partition) {
+                entry.insert(first_id(queue, partition).await);
             }
-            _ => !queue.owns(failure.partition) && failure.ended_ms < cutoff_ms,
-        });
+        }
+        if !partitions.is_empty() {
+            reporter.forget_errors(|error| match first_ids.get(&error.partition) {
+                // A dead letter outlasts its message, and only the owner knows where a partition begins.
+                Some(Some(first)) => error.last < *first && (!error.has_letter || error.at < cutoff),
+                _ => !queue.owns(error.partition) && error.at < cutoff,
+            });
+        }
+        subscription.forget_last_errors_before(cutoff);
+        tokio::task::coop::consume_budget().await;
     }
 }
 

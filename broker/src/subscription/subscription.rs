@@ -27,6 +27,7 @@ use super::transport::{EndpointSpec, Link, NamedJob, Takes};
 use super::worker::{SubscriptionWorker, WorkerContext, apply_filter};
 use crate::memory::Budget;
 use crate::partition::TopicFilter;
+use crate::time::Moment;
 
 /// A command writes a subscriber's record right after its checkpoints, which takes milliseconds.
 const RECORD_DELAY: Duration = Duration::from_secs(3);
@@ -222,6 +223,14 @@ impl Subscription {
         worker.close();
         self.group().forget(partition);
         self.digest.clear();
+    }
+
+    /// The last errors name no message, so they stay while any message that has failed is held past the TTL.
+    pub fn forget_last_errors_before(&self, cutoff: Moment) {
+        if self.reporter().failed_partitions().is_empty() {
+            self.reporter().forget_last_error_before(cutoff);
+            self.group().endpoints().iter().for_each(|endpoint| endpoint.redact_last_error_before(cutoff));
+        }
     }
 
     pub fn wake_all(&self) {

@@ -16,7 +16,7 @@ use super::connections::{Connection, ConnectionSet};
 use super::policy::EndpointPolicy;
 use super::scheduler::Scheduler;
 use super::stream_task::StreamTask;
-use crate::problem::redaction::redacted;
+use crate::problem::redaction::{redact, redacted};
 use crate::subscription::flow::{ConnectionAccount, DeliveryBudget, FlowOptions, Window};
 use crate::subscription::health::{Health, State};
 use crate::subscription::report::LastError;
@@ -164,6 +164,13 @@ impl Endpoint {
 
     pub fn last_error(&self) -> Option<LastError> {
         self.last_error.lock().clone()
+    }
+
+    /// Keeps only the part that the log has, which still says why the endpoint is unhealthy.
+    pub fn redact_last_error_before(&self, cutoff: Moment) {
+        if let Some(error) = self.last_error.lock().as_mut().filter(|error| error.at < cutoff) {
+            redact(&mut error.text);
+        }
     }
 
     pub(super) fn has_failed(&self) -> bool {

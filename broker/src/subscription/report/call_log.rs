@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 
 use super::attempt::{Attempt, AttemptFilter, AttemptOutcome, keep_newest};
 use super::call::{Call, short};
-use super::entry::{LogEntry, ORDERS_PER_MS, What};
+use super::entry::{ErrorSource, LogEntry, ORDERS_PER_MS, What};
 use super::failures::{Failures, HeldTrace};
 use super::history::{Journal, Noted, SubscriberId, Thinning, Unstored, list_calls};
 use super::recent::{MAX_CALL_RUNS, Recent};
@@ -303,18 +303,23 @@ impl Calls {
         Ok(attempts)
     }
 
-    /// The partitions of the failures that are in memory.
-    pub fn failed_partitions(&self) -> BTreeSet<i16> {
-        self.log.failures.partitions(self.life)
+    /// The partitions of the errors that are in memory.
+    pub(super) fn failed_partitions(&self) -> BTreeSet<i16> {
+        let mut partitions = self.log.failures.partitions(self.life);
+        let state = self.log.state.lock();
+        let errors = state.recent.newest_first(&self.life).filter_map(|(partition, entry)| entry.error_source(*partition));
+        partitions.extend(errors.map(|error| error.partition));
+        partitions
     }
 
-    pub fn forget_failures(&self, is_gone: impl Fn(&Attempt) -> bool) {
-        self.log.failures.remove(self.life, is_gone);
+    pub(super) fn forget_errors(&self, is_gone: impl Fn(ErrorSource) -> bool) {
+        self.log.failures.remove(self.life, |attempt| is_gone(attempt.into()));
+        self.log.state.lock().recent.remove(self.life, |(partition, entry)| entry.error_source(*partition).is_some_and(&is_gone));
     }
 
     fn forget(&self) {
-        self.forget_failures(|_| true);
-        self.log.state.lock().recent.remove(self.life);
+        self.log.failures.remove(self.life, |_| true);
+        self.log.state.lock().recent.remove(self.life, |_| true);
     }
 }
 

@@ -60,6 +60,34 @@ impl LogEntry {
         let What::Call(call) = &self.what else { return None };
         call.to_attempt(partition, self.at)
     }
+
+    /// Returns `None` if it has no error.
+    pub(super) fn error_source(&self, partition: i16) -> Option<ErrorSource> {
+        let (last, has_letter) = match &self.what {
+            What::Call(call) if call.result.error().is_some() => (call.last, call.is_redelivery),
+            What::Buried { id, .. } => (*id, true),
+            _ => return None,
+        };
+        Some(ErrorSource { partition, last, has_letter, at: self.at })
+    }
+}
+
+/// What decides how long an error stays in memory.
+#[derive(Clone, Copy, Debug)]
+pub struct ErrorSource {
+    pub partition: i16,
+    /// The last of the messages that it may quote.
+    pub last: MessageId,
+    /// That message has a dead letter, which outlasts it.
+    pub has_letter: bool,
+    pub at: Moment,
+}
+
+impl From<&Attempt> for ErrorSource {
+    fn from(attempt: &Attempt) -> Self {
+        let at = Moment(attempt.ended_ms);
+        Self { partition: attempt.partition, last: attempt.last.into(), has_letter: attempt.is_redelivery, at }
+    }
 }
 
 impl What {

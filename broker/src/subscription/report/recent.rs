@@ -51,8 +51,8 @@ impl Recent {
         self.entries.newest_first(key)
     }
 
-    pub(super) fn remove(&mut self, key: u64) {
-        for (_, entry) in &self.entries.remove(&key, |_| true) {
+    pub(super) fn remove(&mut self, key: u64, is_removed: impl Fn(&(i16, LogEntry)) -> bool) {
+        for (_, entry) in &self.entries.remove(&key, is_removed) {
             self.release(entry);
         }
     }

@@ -1,5 +1,6 @@
 //! A subscription's name, counters, history and last error. They outlive changes of its options.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::call_log::Calls;
 use super::counters::Counters;
+use super::entry::ErrorSource;
 use super::task_figures::TaskFigures;
 use super::trouble::OutageWatch;
 use crate::problem::redaction::redacted;
@@ -128,6 +130,22 @@ impl Reporter {
 
     pub fn last_error(&self) -> Option<LastError> {
         self.last_error.lock().clone()
+    }
+
+    /// The partitions of the messages whose errors are in memory.
+    pub fn failed_partitions(&self) -> BTreeSet<i16> {
+        let mut partitions = self.calls.failed_partitions();
+        partitions.extend(self.tasks.failed_partitions());
+        partitions
+    }
+
+    pub fn forget_errors(&self, is_gone: impl Fn(ErrorSource) -> bool) {
+        self.calls.forget_errors(&is_gone);
+        self.tasks.forget_errors(is_gone);
+    }
+
+    pub fn forget_last_error_before(&self, cutoff: Moment) {
+        self.last_error.lock().take_if(|error| error.at < cutoff);
     }
 
     /// The part of the last error that may be logged.

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::call::short;
 use super::call_log::Calls;
+use super::entry::ErrorSource;
 use super::history::StoredRunTimes;
 use super::task_table::{TaskError, TaskRow, TaskTable};
 use crate::memory::{Budget, Tenant};
@@ -134,6 +135,21 @@ impl TaskFigures {
             let text = short(outcome.error().unwrap_or_default());
             row.counts.failed += 1;
             row.last_error = Some(Arc::new(TaskError { text, at: Moment::now(), partition, id }));
+        }
+    }
+
+    /// The partitions of the tasks' last errors.
+    pub(super) fn failed_partitions(&self) -> Vec<i16> {
+        let Some(mut table) = self.table() else { return Vec::new() };
+        table.last_errors().flatten().map(|error| error.partition).collect()
+    }
+
+    pub(super) fn forget_errors(&self, is_gone: impl Fn(ErrorSource) -> bool) {
+        let Some(mut table) = self.table() else { return };
+        for error in table.last_errors() {
+            error.take_if(|error| {
+                is_gone(ErrorSource { partition: error.partition, last: error.id, has_letter: true, at: error.at })
+            });
         }
     }
 

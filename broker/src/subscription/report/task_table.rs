@@ -167,6 +167,10 @@ impl TaskTable {
         self.rows.get_mut(&topic).unwrap_or(&mut self.rest)
     }
 
+    pub(super) fn last_errors(&mut self) -> impl Iterator<Item = &mut Option<Arc<TaskError>>> {
+        self.rows.values_mut().chain([&mut self.rest]).map(|row| &mut row.last_error)
+    }
+
     pub(super) fn learn(&mut self, elsewhere: &BTreeMap<u64, TaskTrend>) {
         for (id, row) in &mut self.rows {
             row.elsewhere = elsewhere.get(&id.0).copied().unwrap_or_default();
