@@ -298,3 +298,35 @@ fn a_slow_queue_that_is_never_quiet_removes_what_has_expired_and_makes_few_files
         opened.store.close().await;
     });
 }
+
+#[test]
+fn an_aged_segment_stays_active_while_it_has_more_room_than_the_disk() {
+    run(async {
+        let mut lab = Lab::with_ttl(1, 10_000);
+        lab.options.segment_bytes = 64 << 20;
+        let disk = lab.disk();
+        let opened = lab.open(disk.clone()).await;
+        let put = async || {
+            lab.clock.advance(4_000);
+            opened.queue.store.append(0, batch("t", &["v"])).unwrap().done.await.unwrap().unwrap();
+        };
+        // The file grows by as much again.
+        opened.queue.store.append(0, batch("t", &[&"v".repeat(30_000)])).unwrap().done.await.unwrap().unwrap();
+        let first = segments(&disk);
+        disk.set_free_bytes(Some(8 << 10));
+        // Several sweeps find expired messages in it meanwhile.
+        for _ in 0..20 {
+            put().await;
+            tokio::time::sleep(lab.options.sweep).await;
+        }
+        assert_eq!(segments(&disk), first);
+
+        disk.set_free_bytes(None);
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while segments(&disk).iter().any(|segment| first.contains(segment)) {
+            assert!(Instant::now() < deadline, "expired messages are still on the disk");
+            put().await;
+        }
+        opened.store.close().await;
+    });
+}
