@@ -1,6 +1,7 @@
 """What a listener can learn about its job. It is set once per push, since an attribute on each message would slow down fast listeners."""
 
 import contextvars
+from collections.abc import Callable
 
 from ._message import MessageId
 
@@ -14,6 +15,8 @@ class Job:
     """The subscriber is draining. A long job can raise `Busy` to leave its message to another worker."""
     _is_last_attempt = False
     """The broker sets this only for a worker that runs tasks."""
+    _on_abandoned: Callable[[], None] | None = None
+    """Called on the I/O thread, before that answers any later push. Celery uses it to drop a task that has not started."""
     _succeeded_to: MessageId | None = None
     """The last of the successes with which the push has begun. Only Celery confirms these, since it also consumes other tasks."""
     _can_confirm = True

@@ -111,6 +111,8 @@ class Push:
 
     def abandon(self) -> None:
         self.job.is_abandoned = self.must_stop = True
+        if self.job._on_abandoned is not None:
+            self.job._on_abandoned()
 
     def decline(self, reason: str, failure: int = _BUSY) -> None:
         self._reason = reason

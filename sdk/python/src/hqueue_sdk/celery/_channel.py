@@ -11,7 +11,7 @@ from celery.exceptions import ImproperlyConfigured
 from kombu.transport import virtual
 
 from .._blocking import Queue
-from .._errors import Reject
+from .._errors import Busy, Reject
 from .._registration import MAX_CONNECTIONS
 from .._runtime import block_on, call_soon
 from .._scheduler import Scheduler
@@ -156,6 +156,9 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         cause = f": {failure}" if failure else ""
         error = Requeued(f"Celery has requeued the task{cause}") if requeue else Reject(f"Celery has rejected the task{cause}")
         self.settle(delivery_tag, error)
+
+    def give_back(self, tag: str) -> None:
+        self.settle(tag, Busy("the task was given up before it started", retry_after=0))
 
     def settle(self, tag: str, failure: Exception | None) -> None:
         has_succeeded = tag in self.unsettled.successes

@@ -3,6 +3,7 @@
     listener --> queued --Celery's loop--> delivered --ack or reject--> the listener returns or raises
                    |                           |
                    +-- cancel: Busy            +-- close: Busy
+                   +-- abandoned: Busy         +-- abandoned before it starts: Busy (see `_gate`)
 
 Whoever removes a task from `queued` or `delivered` owns it. There is no lock, because Celery also cancels from a signal handler.
 """
@@ -143,11 +144,16 @@ class Consumer:
         tag = str(uuid.uuid4())
         held = _Held(message, self._revoked_id(message))
         self._queued[tag] = held
-        if self._is_cancelled:
-            _give_back(self._queued)
+        held.job._on_abandoned = functools.partial(self._unqueue, tag)
+        if self._is_cancelled or held.job.is_abandoned:
+            self._unqueue(tag)
         else:
             self._inbox.put(functools.partial(self._deliver, tag))
         held.wait()
+
+    def _unqueue(self, tag: str) -> None:
+        if held := self._queued.pop(tag, None):
+            held.give_back()
 
     def _revoked_id(self, message: Message) -> str | None:
         control = self._channel.tombstones
@@ -177,6 +183,7 @@ class Consumer:
             held.settle(None)
         else:
             self._delivered[tag] = held
+            self._channel.unsettled.jobs[tag] = held.job
         try:
             self._callback(received)
         except Exception as error:

@@ -1,5 +1,6 @@
 """Runs in a Celery worker after each connect, before it consumes tasks."""
 
+import functools
 from typing import Any
 
 from celery import VERSION, bootsteps
@@ -10,6 +11,7 @@ from kombu.utils.compat import detect_environment
 from .._registration import MAX_CONNECTIONS
 from ._channel import Channel
 from ._errors import translated
+from ._gate import Gate
 from ._install import SCHEME
 from ._revocations import Revocations
 from ._unsettled import SWEEP_SECONDS
@@ -29,10 +31,13 @@ def _slots(consumer: Any) -> int:
     return max(size, min(prefetch or MAX_CONNECTIONS, MAX_CONNECTIONS))
 
 
-def _note_request(request: Any, **_: object) -> None:
-    message = request.message
-    if isinstance(message.channel, Channel):
-        message.channel.unsettled.add(message.delivery_tag, request)
+def _note_request(sender: Any, request: Any, **_: object) -> None:
+    channel = request.message.channel
+    tag = request.message.delivery_tag
+    if isinstance(channel, Channel):
+        channel.unsettled.add(tag, request)
+        if job := channel.unsettled.jobs.get(tag):
+            Gate(request, sender, job, functools.partial(channel.give_back, tag)).install()
 
 
 def _wake_for_acknowledgements(consumer: Any) -> None:

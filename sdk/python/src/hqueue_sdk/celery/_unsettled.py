@@ -9,6 +9,7 @@ from typing import Any
 
 from celery.worker import state
 
+from .._job import Job
 from .._push import AcknowledgedFailure
 from . import _outcomes
 
@@ -19,6 +20,7 @@ class Unsettled:
     def __init__(self) -> None:
         self._requests: dict[str, Any] = {}
         """Celery's requests by delivery tag."""
+        self.jobs: dict[str, Job] = {}
         self.keyed: set[str] = set()
         self.failures: dict[str, AcknowledgedFailure] = {}
         self.successes: set[str] = set()
@@ -31,6 +33,7 @@ class Unsettled:
 
     def remove(self, tag: str) -> None:
         self._requests.pop(tag, None)
+        self.jobs.pop(tag, None)
         self.keyed.discard(tag)
         self.failures.pop(tag, None)
         self.successes.discard(tag)
