@@ -136,17 +136,18 @@ func (a *attachment) noteBlocked() {
 }
 
 // logGivenUp needs the mutex.
-func (w *Worker) logGivenUp(job *worker.Job) {
+func (a *attachment) logGivenUp(job *worker.Job) {
 	running, since := job.Running()
 	message := newMessage(running, job.Partition, job.Attempt())
 	ranFor := time.Since(since).Round(time.Millisecond)
 	// A job that a drain leaves unfinished is delivered again.
-	if job.IsLastAttempt() && w.life.Err() == nil {
-		go w.logFinal(message, fmt.Errorf("the job was given up after %s", ranFor), "")
-		return
-	}
+	isLastAttempt := job.IsLastAttempt() && a.life.Err() == nil
 	go func() {
-		w.logger().Warn("hqueue: a job was given up", "partition", job.Partition, "id", message.ID.String(), "ran_for", ranFor, "job_id", message.JobID())
+		if isLastAttempt && a.hasReachedLimit(message.Topic, ranFor) {
+			a.logFinal(message, fmt.Errorf("the job was given up after %s", ranFor), "")
+			return
+		}
+		a.logger().Warn("hqueue: a job was given up", "partition", job.Partition, "id", message.ID.String(), "ran_for", ranFor, "job_id", message.JobID())
 	}()
 }
 

@@ -74,9 +74,10 @@ func (q *Queue) StartWorker(ctx context.Context, subscriber string, handler Hand
 
 // A registration is the part of an attach that never changes.
 type registration struct {
-	method    string
-	fields    wire.Fields
-	runsTasks bool
+	method     string
+	fields     wire.Fields
+	runsTasks  bool
+	maxRunTime time.Duration
 
 	// These fields differ between the attachments of a worker.
 	consumerID   string
@@ -93,7 +94,7 @@ func newRegistration(subscriber string, options SubscribeOptions, runsTasks bool
 		Map(wire.RegistrationOptions, options.Options).
 		Flag(wire.RegistrationRunsTasks, runsTasks)
 	fields, method := options.Filter.appendTo(fields, wire.RegistrationTopics, wire.RegistrationFilter, "attach")
-	return registration{method: method, fields: fields, runsTasks: runsTasks}
+	return registration{method: method, fields: fields, runsTasks: runsTasks, maxRunTime: maxRunTimeOf(options.Options)}
 }
 
 // forAttachment returns a copy with new ids. A copy of the main attachment's registration names that attachment as its main one.

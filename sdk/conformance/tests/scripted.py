@@ -88,9 +88,14 @@ class Stream:
         self, values: dict[int, str], partition: int = 0, epoch: int | None = EPOCH, attempt: int = 1, may_have_run: bool | None = None
     ) -> int:
         """Pushes values by their sequence numbers, and returns the id of the push. The worker may give it back unstarted."""
+        push = self._next_push(values, partition, epoch, attempt, may_have_run)
+        self._channel.send(record((idl.BROKER_FRAME_PUSHES, LIST, (STRUCT, [push]))))
+        return self._last_push
+
+    def _next_push(self, values: dict[int, str], partition: int, epoch: int | None, attempt: int, may_have_run: bool | None) -> bytes:
         self._last_push += 1
         messages = [_message(partition, sequence, value) for sequence, value in values.items()]
-        push = record(
+        return record(
             (idl.PUSH_PUSH_ID, I64, self._last_push),
             (idl.PUSH_QUEUE_NAME, STRING, "q"),
             (idl.PUSH_PARTITION_ID, I16, partition),
@@ -100,11 +105,15 @@ class Stream:
             (idl.PUSH_EPOCH, I64, epoch),
             (idl.PUSH_MAY_HAVE_RUN, BOOL, may_have_run),
         )
-        self._channel.send(record((idl.BROKER_FRAME_PUSHES, LIST, (STRUCT, [push]))))
-        return self._last_push
 
     def cancel(self, push: int) -> None:
         self._channel.send(record((idl.BROKER_FRAME_CANCELLED, LIST, (I64, [push]))))
+
+    def cancel_with_health_check(self, push: int) -> int:
+        """Sends both in one frame, and returns the id of the health check."""
+        check = self._next_push({}, partition=0, epoch=None, attempt=1, may_have_run=None)
+        self._channel.send(record((idl.BROKER_FRAME_PUSHES, LIST, (STRUCT, [check])), (idl.BROKER_FRAME_CANCELLED, LIST, (I64, [push]))))
+        return self._last_push
 
     def move(self, push: int) -> None:
         self._channel.send(record((idl.BROKER_FRAME_MOVED, LIST, (I64, [push]))))

@@ -16,6 +16,7 @@ use super::limit::Share;
 use super::orphans::Orphans;
 use super::overdue::Overdue;
 use super::retirement::Jobs;
+use super::run_limit::RunLimits;
 use super::sequencer::{DeliveryOrder, Sequencer};
 use super::unacknowledged::Unacknowledged;
 use crate::consume_error::{BatchError, ConsumeError};
@@ -54,6 +55,7 @@ pub(super) struct Consumer {
     pub(super) overdue: Overdue,
     pub(super) orphans: Mutex<Orphans>,
     pub(super) calls: TaskTracker,
+    pub(super) run_limits: RunLimits,
     /// Present in a task worker, which hung jobs can end.
     pub(super) supervised: Option<Jobs>,
 }
@@ -82,6 +84,7 @@ impl Consumer {
             overdue: Overdue::default(),
             orphans: Mutex::default(),
             calls: TaskTracker::new(),
+            run_limits: RunLimits::default(),
             supervised: None,
         }
     }

@@ -126,7 +126,7 @@ impl Monitor {
         self.update(|status| status.hung = Some(Arc::new(hung)));
     }
 
-    /// `failed_task` is the job's task, if it has no attempt left.
+    /// `failed_task` is the job's task, if it has timed out on its last attempt.
     pub(super) fn gave_up(&self, job: &JobName, job_id: Option<&str>, failed_task: Option<&str>) {
         let Self { queue, subscriber, .. } = self;
         let id = job.ids.first().map(ToString::to_string);

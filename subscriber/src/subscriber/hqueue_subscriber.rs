@@ -22,6 +22,7 @@ use super::listening::ListenOptions;
 use super::process::{Process, Slots};
 use super::reachability;
 use super::registration::Registration;
+use super::run_limit::RunLimits;
 use super::running::Running;
 use super::sequencer::DeliveryOrder;
 use super::service::SubscriberService;
@@ -190,6 +191,7 @@ impl HQueueSubscriber {
         let order = (!follows_pushes).then(|| in_code.unwrap_or_default());
         let (name, share) = (&self.subscription.name, self.hqueue.limit.clone().map(Share::new));
         let mut consumer = Consumer::new(name.clone(), self.listeners.clone(), order, share);
+        consumer.run_limits = RunLimits::new(self.listeners.tasks.as_deref().unwrap_or_default(), &self.options);
         if let Some(process) = &self.process {
             consumer.sequencer = Arc::clone(&process.sequencer);
         }

@@ -22,6 +22,7 @@ mod pushes;
 mod reachability;
 mod registration;
 mod retirement;
+mod run_limit;
 mod running;
 mod sequencer;
 mod service;

@@ -55,9 +55,11 @@ impl Worker {
         (state.renewal.is_suspended() && state.renewal.note_received(Instant::now())).then_some(state.slots)
     }
 
-    /// The broker has cancelled a running job, which is how it ends one that has timed out.
+    /// The broker has cancelled a running job, after a timeout or for an operator. Only a timeout is a failure.
     pub(super) fn note_cancelled(&self, job: &Orphan, consumer: &Arc<Consumer>) {
-        self.monitor.gave_up(&job.name, job.job_id.as_deref(), job.last_attempt_of.as_deref());
+        let running = job.name.since.elapsed();
+        let failed_task = job.last_attempt_of.as_deref().filter(|task| consumer.run_limits.is_reached(task, running));
+        self.monitor.gave_up(&job.name, job.job_id.as_deref(), failed_task);
         self.watch(job, consumer);
     }
 

@@ -10,6 +10,7 @@ from ._handover import Handover
 from ._health import Health
 from ._orphans import Orphans
 from ._push import Ledger, Push
+from ._registration import Registration
 from ._scheduler import Member, Scheduler
 from ._stream import ALL_SLOTS, Stream
 
@@ -20,9 +21,9 @@ _SLOW_SECONDS = 0.2
 
 class Dispatcher:
     def __init__(
-        self, scheduler: Scheduler, concurrency: int, health: Health, run: Callable[[Push], None], interrupt: Callable[[Push], None]
+        self, scheduler: Scheduler, registration: Registration, health: Health, run: Callable[[Push], None], interrupt: Callable[[Push], None]
     ) -> None:
-        self.member = Member(concurrency, self._start, self._answer)
+        self.member = Member(registration.connections, self._start, self._answer)
         self.orphans = Orphans()
         self.handover = Handover(self.orphans)
         self.is_paused = False
@@ -31,7 +32,7 @@ class Dispatcher:
         self._scheduler = scheduler
         self._run = run
         self._interrupt = interrupt
-        self._given_up = GivenUp(scheduler, self.member, health)
+        self._given_up = GivenUp(scheduler, self.member, health, registration)
         self._ledger = Ledger()
         self._placeholders: dict[Push, Stream] = {}
         """A stream whose slots were lowered keeps an empty push in line for a thread, so that other streams cannot starve it."""

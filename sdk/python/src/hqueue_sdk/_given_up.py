@@ -2,9 +2,10 @@
 
 import time
 
-from . import _runtime
+from . import _run_limit, _runtime
 from ._health import Health
 from ._push import Push
+from ._registration import Registration
 from ._scheduler import Member, Scheduler
 
 _HUNG_SECONDS = 1
@@ -12,15 +13,19 @@ _HUNG_SECONDS = 1
 
 
 class GivenUp:
-    def __init__(self, scheduler: Scheduler, member: Member, health: Health) -> None:
+    def __init__(self, scheduler: Scheduler, member: Member, health: Health, registration: Registration) -> None:
         self._scheduler = scheduler
         self._member = member
         self._health = health
+        self._registration = registration
 
     def add(self, push: Push) -> None:
         if not push.is_given_up:
             push.is_given_up = True
-            self._health.note_given_up(push.current(), time.monotonic() - push.since, push.job._is_last_attempt)
+            message = push.current()
+            seconds = time.monotonic() - push.since
+            is_final_failure = push.job._is_last_attempt and _run_limit.is_reached(self._registration, message.topic, seconds)
+            self._health.note_given_up(message, seconds, is_final_failure)
             _runtime.loop().call_later(_HUNG_SECONDS, self._check, push)
 
     def _check(self, push: Push) -> None:

@@ -75,10 +75,10 @@ class Health:
         self.last_error = error
         _runtime.report(self._on_error, error)
 
-    def note_given_up(self, message: Message, seconds: float, is_last_attempt: bool) -> None:
+    def note_given_up(self, message: Message, seconds: float, is_final_failure: bool) -> None:
         text = "%s: a job was given up after %.1f s: partition %d, id %s"
         arguments = (self._label, seconds, message.partition, message.id)
-        if is_last_attempt:
+        if is_final_failure:
             text += ", on the last attempt of task %s (job %s)"
             _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, *arguments, message.topic, message.job_id))
         else:

@@ -40,11 +40,12 @@ class Policy:
         if retry_min_ms and retry_max_ms and retry_min_ms > retry_max_ms:
             raise ValueError("retry_min must not be longer than retry_max")
         self.slots = slots
+        self.timeout_ms = _milliseconds("timeout", timeout)
         fields = (
             _encode.number(_fields.TASK_ATTEMPTS, I32, attempts and min(attempts, _MAX_ATTEMPTS)),
             _encode.number(_fields.TASK_RETRY_MIN_MS, I64, retry_min_ms),
             _encode.number(_fields.TASK_RETRY_MAX_MS, I64, retry_max_ms),
-            _encode.number(_fields.TASK_TIMEOUT_MS, I64, _milliseconds("timeout", timeout)),
+            _encode.number(_fields.TASK_TIMEOUT_MS, I64, self.timeout_ms),
             _encode.number(_fields.TASK_EXPIRES_MS, I64, _milliseconds("expires", expires)),
             _encode.number(_fields.TASK_SKIPS_MISSED, BOOL, True if missed == "skip" else None),
         )

@@ -79,7 +79,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
     def _use_scheduler(self, scheduler: Scheduler) -> None:
         """Subscribers with the same scheduler share its slots. This must precede `_prepare`."""
         self._scheduler = scheduler
-        self._dispatcher = Dispatcher(scheduler, self._registration.connections, self._health, self._run_push, self._interrupt)
+        self._dispatcher = Dispatcher(scheduler, self._registration, self._health, self._run_push, self._interrupt)
 
     def _report_hung_jobs(self, report: Callable[[Message], None]) -> None:
         """For a process that ends with this subscriber, whose drain therefore does not wait for hung jobs."""

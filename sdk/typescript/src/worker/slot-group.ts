@@ -13,6 +13,7 @@ import { type Handlers, Machine } from "./machine";
 import type { Offer, ToApplication } from "./mail";
 import { Owners } from "./owners";
 import type { Failure, Push } from "./push";
+import { hasReachedLimit } from "./run-limit";
 import type { Starts } from "./starts";
 import type { Stream, StreamEvents } from "./stream";
 import type { Subscription } from "./subscription";
@@ -128,7 +129,8 @@ export class SlotGroup {
     const why = `${what}: partition ${push.partition}, id ${id}`;
     const job = describeJob(push, push.ids.indexOf(id));
     // A job that a drain leaves unfinished is delivered again.
-    if (job.isLastAttempt && this.#context.phase() !== "givingUp") this.#context.post({ kind: "failedForGood", job, why: what });
+    const isLastAttempt = job.isLastAttempt && this.#context.phase() !== "givingUp";
+    if (isLastAttempt && hasReachedLimit(this.#subscription, job.topic, runningMs)) this.#context.post({ kind: "failedForGood", job, why: what });
     else this.#context.health.log("warn", `${why} (job ${job.jobId})`);
     this.#context.post({ kind: "abandon", slot, why });
   }

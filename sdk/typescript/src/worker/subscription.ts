@@ -9,6 +9,7 @@ import { type Position, positionText } from "../id";
 import { Writer } from "../wire/writer";
 import { MAX_CONCURRENCY } from "./lane";
 import type { EndAt } from "./machine";
+import { maxRunTimeOf } from "./run-limit";
 
 /** The settings of a worker, for `Tasks.run` and `Queue.subscribe`. */
 export interface WorkerOptions {
@@ -76,6 +77,7 @@ export interface Subscription {
   concurrency: number;
   isDefaultConcurrency: boolean;
   drainTimeoutMs: number;
+  maxRunTimeMs: number;
   endAt: EndAt;
 }
 
@@ -110,6 +112,7 @@ export function describeSubscription(queue: string, subscriber: string, options:
     concurrency,
     isDefaultConcurrency,
     drainTimeoutMs: checkNumber("drainTimeoutMs", options.drainTimeoutMs ?? DEFAULT_DRAIN_MS, 0),
+    maxRunTimeMs: maxRunTimeOf(options.options?.["max-run-time"]),
     endAt: options.stopOnHang ? "firstHang" : tasks ? "lastSlot" : "never",
   };
 }

@@ -50,7 +50,7 @@ final class Dispatcher {
     this.subscription = subscription;
     pool = subscription.usesClientThreads() ? queue.client.listeners : new ListenerPool(Integer.MAX_VALUE);
     concurrency = subscription.concurrency;
-    givenUp = new GivenUpJobs(label, pool, this::slots, onHung);
+    givenUp = new GivenUpJobs(label, pool, this::slots, new RunLimits(subscription), onHung);
   }
 
   /** How many listeners can run at a time, as far as that is known. */

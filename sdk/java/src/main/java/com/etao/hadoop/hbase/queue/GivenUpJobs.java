@@ -15,19 +15,21 @@ final class GivenUpJobs {
   private final String label;
   private final ListenerPool pool;
   private final IntSupplier slots;
+  private final RunLimits limits;
   /** It gets the task of each job that hangs, and is called without the lock. */
   private final Consumer<String> onHung;
   private final Set<Push> running = new HashSet<>();
   private final Set<Push> hung = new HashSet<>();
 
-  GivenUpJobs(String label, ListenerPool pool, IntSupplier slots, Consumer<String> onHung) {
+  GivenUpJobs(String label, ListenerPool pool, IntSupplier slots, RunLimits limits, Consumer<String> onHung) {
     this.label = label;
     this.pool = pool;
     this.slots = slots;
+    this.limits = limits;
     this.onHung = onHung;
   }
 
-  /** The broker cancels a job that has timed out. Any other job was given up because it has been pushed again. */
+  /** The broker cancels a job after a timeout, or for an operator. Any other job was given up because it has been pushed again. */
   void add(Push push, boolean isCancelled) {
     if (!running.add(push)) {
       return;
@@ -35,7 +37,7 @@ final class GivenUpJobs {
     long runningMs = Threads.nowMs() - push.sinceMs;
     Message job = push.current();
     String task = push.currentTask();
-    if (isCancelled && push.isLastAttempt) {
+    if (isCancelled && push.isLastAttempt && limits.isReached(task, runningMs)) {
       LOG.error("{}: a job was given up on its last attempt after {} ms: task {}, partition {}, id {} (job {})",
           label, runningMs, task, push.partition, job.getId(), job.jobId());
     } else {

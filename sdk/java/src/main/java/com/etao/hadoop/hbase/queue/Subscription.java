@@ -142,6 +142,10 @@ public final class Subscription {
     return this;
   }
 
+  String optionOrEmpty(String option) {
+    return new String(options.getOrDefault(option, new byte[0]), UTF_8);
+  }
+
   Subscription copy() {
     Subscription copy = new Subscription(name).setStart(start).setConcurrency(concurrency).setExecutor(executor);
     copy.concurrencyIsDefault = concurrencyIsDefault;

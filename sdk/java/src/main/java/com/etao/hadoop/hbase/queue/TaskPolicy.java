@@ -2,6 +2,7 @@ package com.etao.hadoop.hbase.queue;
 
 import java.time.Duration;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.OptionalInt;
 import org.apache.thrift.TException;
 
@@ -96,6 +97,11 @@ public final class TaskPolicy {
   /** Empty if the task shares the worker's slots. */
   OptionalInt slots() {
     return slots;
+  }
+
+  /** Empty if the subscriber's {@code max-run-time} applies. */
+  Optional<Duration> timeout() {
+    return Optional.ofNullable(timeout);
   }
 
   /** Empty if the subscriber's {@code max-attempts} applies. */
