@@ -27,6 +27,18 @@ impl Handle {
         self.partition
     }
 
+    /// It rises with each put into the partition.
+    #[must_use]
+    pub const fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    /// The handle in the value of a released message's [`HEADER`](super::HEADER).
+    #[must_use]
+    pub fn from_stamp(stamp: &[u8]) -> Option<Self> {
+        str::from_utf8(stamp).ok()?.split_once('.')?.0.parse().ok()
+    }
+
     /// A listing after this handle starts with the puts that are due at `due_ms`.
     #[must_use]
     pub fn last_before(due_ms: i64) -> Self {

@@ -367,6 +367,15 @@ impl Rows {
         Ok(first.filter(|put| put.handle == handle))
     }
 
+    /// The same for several handles, in one read.
+    pub(super) async fn puts_at(&self, handles: &[Handle]) -> Result<Vec<Option<DelayedPut>>, StoreError> {
+        let entries = self.get_many(handles.iter().map(|handle| key(DUE, *handle)).collect()).await?;
+        let decode = |handle: Handle, entry: Bytes| DelayedPut::decode(handle, &entry).ok_or_else(|| self.damaged());
+        let own =
+            handles.iter().zip(entries).map(|(handle, entry)| (*handle, entry.filter(|_| handle.partition == self.partition)));
+        own.map(|(handle, entry)| entry.map(|entry| decode(handle, entry)).transpose()).collect()
+    }
+
     /// The pending put of each name.
     pub(super) async fn named(&self, names: &[&PutName]) -> Result<Vec<Option<DelayedPut>>, StoreError> {
         self.with_digests(&names.iter().map(|name| name.digest()).collect::<Vec<_>>()).await

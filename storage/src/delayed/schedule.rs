@@ -116,6 +116,12 @@ impl Schedule {
         self.state.totals
     }
 
+    /// Every later put has at least this [`Handle::sequence`].
+    #[must_use]
+    pub const fn next_sequence(&self) -> u64 {
+        self.state.next_sequence
+    }
+
     /// No pending put is due earlier.
     #[must_use]
     pub fn next_due_ms(&self) -> Option<i64> {
@@ -252,10 +258,7 @@ impl Schedule {
 
     /// Cancels a group of puts in one write.
     pub async fn cancel(&mut self, handles: &[Handle]) -> Result<Vec<Cancellation>, StoreError> {
-        let mut found = Vec::with_capacity(handles.len());
-        for handle in handles {
-            found.push(self.rows.put_at(*handle).await?);
-        }
+        let found = self.rows.puts_at(handles).await?;
         let result = |put: Option<DelayedPut>| put.map_or(Cancellation::NotPending, |put| Cancellation::Cancelled(put.messages));
         Ok(self.remove(found).await?.into_iter().map(result).collect())
     }

@@ -96,6 +96,5 @@ impl<'a> Screen<'a> {
 
 /// A delayed message gets its id when it is released, which is late if the broker was down.
 fn due_ms(message: &StoredMessage<'_>) -> i64 {
-    let handle = |stamp| str::from_utf8(stamp).ok()?.split_once('.')?.0.parse::<Handle>().ok();
-    message.header(HEADER).and_then(handle).map_or(message.id.timestamp, |handle| handle.due_ms())
+    message.header(HEADER).and_then(Handle::from_stamp).map_or(message.id.timestamp, |handle| handle.due_ms())
 }
