@@ -92,6 +92,8 @@ pub struct Exchange {
     pub topic: Option<Box<str>>,
     /// The call is given back because its worker has left while it was running a job, or it is unsent and only there to be listed.
     pub is_cut_off: bool,
+    /// The call is given back because an operator has stopped one of its messages.
+    pub is_interrupted: bool,
 }
 
 impl Outcome {

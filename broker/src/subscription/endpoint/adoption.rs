@@ -65,7 +65,7 @@ pub async fn adopt(
             Flight { context, endpoint, source, batch: &mut batch, active: &mut active, rooms: &mut [], dispatch: &|| () };
         let supervisor = Supervisor(flight);
         let (outcome, acknowledged) = match handle {
-            Some(handle) => supervisor.follow(Job { handle, unread: None }, named.present_age()).await,
+            Some(handle) => supervisor.follow(Job::new(handle, None), named.present_age()).await,
             None => (Outcome::GivenBack, 0),
         };
         conclude(context, endpoint, source, batch, &active, &outcome, acknowledged).await;

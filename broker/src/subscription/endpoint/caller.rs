@@ -100,11 +100,14 @@ impl<'a, 'f> Caller<'a, 'f> {
             if is_late {
                 self.flight.source.clone().notify(Event::Late(self.flight.batch.call));
             }
-            if self.flight.active.trial.started.elapsed() >= INTERRUPT_AFTER
+            // A worker has to confirm an interruption, so its push has to become a job first.
+            if endpoint.worker.is_none()
+                && self.flight.active.trial.started.elapsed() >= INTERRUPT_AFTER
                 && self.flight.source.is_interrupted(self.flight.batch)
             {
                 // This closes the connection or cancels the push. The handler gets as long to stop as a worker's does.
                 drop(sending);
+                call.exchange.lock().is_interrupted = true;
                 Box::pin(sleep(HUNG_AFTER)).await;
                 break Outcome::GivenBack;
             }

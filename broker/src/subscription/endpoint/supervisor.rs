@@ -9,7 +9,7 @@
 //! | The partition leaves or is repositioned | is released, and the worker names it to whoever owns the partition then |
 //! | The last broker stops while the worker drains | gets most of the shutdown's time to finish, and is then released |
 //! | `--max-run-time` or its task's timeout passes | is cancelled |
-//! | An operator interrupts it | is cancelled and given back, which is no failure |
+//! | An operator interrupts it | is cancelled, and given back once the worker has confirmed that. A success that comes first counts |
 //!
 //! A job that just runs is not woken. It waits for a report, for its time limit, and for these signals:
 //!
@@ -95,6 +95,16 @@ impl Supervisor<'_> {
             let wait = if is_polled { CHECK_INTERVAL } else { self.next_check(age.saturating_add(since.elapsed()), is_late) };
             let signals = (!is_polled).then_some(&*settings);
             match self.next_report(&mut job, wait, signals).await {
+                Some(Ok(Report::Recalled)) => {
+                    job.handle.cancel(HUNG_AFTER).await;
+                    break Err(self.give_back_interrupted(0));
+                }
+                // The cancellation itself may have made the handler fail.
+                Some(Ok(Report::Ended { outcome, acknowledged, .. }))
+                    if job.is_recalled() && !matches!(outcome, Outcome::Consumed(_)) =>
+                {
+                    break Err(self.give_back_interrupted(acknowledged));
+                }
                 Some(Ok(Report::Ended { outcome, acknowledged, trace })) => {
                     self.0.batch.exchange.trace = trace;
                     break Ok((outcome, acknowledged));
@@ -126,8 +136,7 @@ impl Supervisor<'_> {
             settings = context.settings();
             let is_interrupted = self.0.source.is_interrupted(self.0.batch);
             if is_interrupted && (self.0.batch.messages == 1 || since.elapsed() >= INTERRUPT_AFTER) {
-                job.handle.cancel(HUNG_AFTER).await;
-                break Err(Outcome::GivenBack);
+                job.recall(&context.reporter.queue);
             }
             let (limit, setting) = self.time_limit();
             if age.saturating_add(since.elapsed()) >= overdue_age(limit) {
@@ -157,6 +166,12 @@ impl Supervisor<'_> {
                 (self.0.dispatch)();
             }
         }
+    }
+
+    fn give_back_interrupted(&mut self, acknowledged: u32) -> Outcome {
+        self.0.keep(acknowledged, self.0.batch.messages - acknowledged);
+        self.0.batch.exchange.is_interrupted = true;
+        Outcome::GivenBack
     }
 
     /// How long a job of this age can be left alone.
@@ -238,7 +253,7 @@ impl Supervisor<'_> {
                     self.0.batch.has_overtaken = true;
                     self.0.source.clone().notify(Event::Hold(HoldEvent::Ahead { call: self.0.batch.call, ids: &job.ids }));
                 }
-                Some(Found::Running(Job { handle, unread: Some(Report::Kept { consumed: position, kept }) }, job.age))
+                Some(Found::Running(Job::new(handle, Some(Report::Kept { consumed: position, kept })), job.age))
             }
             Trace::Ended(outcome, acknowledged) => Some(Found::Ended(outcome, acknowledged)),
             Trace::Consumed(count) => {

@@ -15,6 +15,7 @@ use crate::time::Moment;
 /// A long error keeps this many bytes of its start, and its end.
 const MAX_REASON: usize = 300;
 const CUT_OFF_ERROR: &str = "the worker stopped before the job had finished; this does not count as an attempt";
+const INTERRUPTED_ERROR: &str = "interrupted by an operator";
 const BROKEN_ERROR: &str =
     "a reused connection broke before the response, so the request was repeated at once; it may have arrived";
 
@@ -78,6 +79,9 @@ impl Call {
         let topic = exchange.topic;
         let trace = exchange.trace.map(String::from);
         let (listed, result) = match (exchange.is_cut_off, outcome) {
+            (_, Outcome::GivenBack) if exchange.is_interrupted => {
+                (Some(AttemptOutcome::Busy), CallResult::NoAnswer(INTERRUPTED_ERROR.into()))
+            }
             (true, Outcome::GivenBack) => (Some(AttemptOutcome::Busy), CallResult::NoAnswer(CUT_OFF_ERROR.into())),
             (true, Outcome::Unsent(_)) => (Some(AttemptOutcome::Busy), CallResult::of(outcome)),
             _ => (AttemptOutcome::of(outcome), CallResult::of(outcome)),
@@ -197,8 +201,8 @@ impl Call {
             .map_or(matches!(self.result, CallResult::Busy(_)), |details| details.outcome == AttemptOutcome::Busy)
     }
 
-    /// Whether it got no answer and left its messages as they were: its worker has left while it was running, it was a further try to
-    /// connect to a webhook, or its reused connection broke. Such a call is not an attempt.
+    /// Whether it got no answer and left its messages as they were: its worker has left while it was running, an operator has
+    /// interrupted it, it was a further try to connect to a webhook, or its reused connection broke. Such a call is not an attempt.
     ///
     /// It is stored as a busy call without an answer.
     pub fn is_cut_off(&self) -> bool {

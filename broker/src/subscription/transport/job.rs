@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use hqueue_protocol::generated::TPushFailure;
 use hqueue_protocol::id::MessageId;
 
@@ -24,6 +25,8 @@ pub enum Report {
     Ended { outcome: Outcome, acknowledged: u32, trace: Option<Box<str>> },
     /// The last of the consumed messages has failed, but is finished all the same. The worker gives back the rest.
     AcknowledgedFailure { consumed: u32, error: Box<str>, trace: Option<Box<str>> },
+    /// The worker has read the [cancellation](Job::recall), so it starts none of the messages any more.
+    Recalled,
 }
 
 impl Report {
@@ -64,10 +67,25 @@ impl Report {
 pub struct Job {
     pub handle: PushHandle,
     /// A report that was read before the job was passed on.
-    pub unread: Option<Report>,
+    unread: Option<Report>,
+    /// Set once it has been recalled.
+    receipt: Option<PushHandle>,
 }
 
 impl Job {
+    pub const fn new(handle: PushHandle, unread: Option<Report>) -> Self {
+        Self { handle, unread, receipt: None }
+    }
+
+    /// Tells the worker to stop. Its reports go on until it has confirmed that, because it may have finished the job already.
+    pub fn recall(&mut self, queue: &str) {
+        self.receipt.get_or_insert_with(|| self.handle.recall(queue.into()));
+    }
+
+    pub const fn is_recalled(&self) -> bool {
+        self.receipt.is_some()
+    }
+
     /// How long a push that is sent now has to be waited for until it becomes a job.
     pub fn begins_in() -> Duration {
         aligned(JOB_AFTER, JOB_AFTER_STEP)
@@ -78,7 +96,20 @@ impl Job {
         if let Some(report) = self.unread.take() {
             return Ok(report);
         }
-        let result = self.handle.result().await?;
+        let result = match &mut self.receipt {
+            None => self.handle.result().await?,
+            Some(receipt) => tokio::select! {
+                biased;
+                result = self.handle.result() => result?,
+                answer = receipt.result() => {
+                    answer?;
+                    // Both may have arrived since the push was polled.
+                    let Some(result) = self.handle.result().now_or_never() else { return Ok(Report::Recalled) };
+                    self.unread = Some(Report::Recalled);
+                    result?
+                }
+            },
+        };
         *succeeded_to = result.succeeded_to;
         Ok(Report::of(result, messages))
     }

@@ -531,11 +531,13 @@ pub struct PushHandle {
     is_open: bool,
     is_cancelled: bool,
     is_exclusive: bool,
+    /// It is the health check that follows a cancellation.
+    is_receipt: bool,
 }
 
 impl PushHandle {
     fn new(link: &Arc<Link>, id: i64) -> Self {
-        Self { link: Arc::clone(link), id, is_open: true, is_cancelled: false, is_exclusive: false }
+        Self { link: Arc::clone(link), id, is_open: true, is_cancelled: false, is_exclusive: false, is_receipt: false }
     }
 
     pub fn link(&self) -> &Link {
@@ -574,14 +576,38 @@ impl PushHandle {
         self.close(|state| &mut state.moved);
     }
 
+    /// Cancels the push, and returns a health check that the consumer reads after that. A cancellation itself needs no answer, so the
+    /// answer to the check is what shows that it has arrived.
+    pub(super) fn recall(&mut self, queue: Arc<str>) -> Self {
+        self.announce_cancellation();
+        let check = Push {
+            queue,
+            ordering: "none",
+            partition: 0,
+            attempt: 1,
+            is_last_attempt: None,
+            epoch: None,
+            may_have_run: None,
+            bodies: None,
+        };
+        let mut receipt = self.link.push(check);
+        receipt.is_receipt = true;
+        receipt
+    }
+
+    fn announce_cancellation(&mut self) {
+        if !std::mem::replace(&mut self.is_cancelled, true) {
+            self.link.state.lock().cancelled.push(self.id);
+            self.link.has_output.notify_one();
+        }
+    }
+
     /// Cancels the push, and waits up to `grace` for its handler to return. Not every consumer reports that.
     pub async fn cancel(mut self, grace: Duration) {
         if !self.is_open || !self.is_sent() {
             return;
         }
-        self.is_cancelled = true;
-        self.link.state.lock().cancelled.push(self.id);
-        self.link.has_output.notify_one();
+        self.announce_cancellation();
         let ended = async { while self.result().await.is_ok_and(|result| !result.is_last()) {} };
         let _ = timeout(grace, ended).await;
     }
@@ -592,6 +618,9 @@ impl PushHandle {
         }
         let mut state = self.link.state.lock();
         state.results.forget(self.id);
+        if self.is_receipt {
+            return;
+        }
         state.turnover.on_cancel();
         if self.id > state.last_framed {
             state.queued.retain(|(id, _)| *id != self.id);

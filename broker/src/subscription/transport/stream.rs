@@ -170,7 +170,7 @@ impl Pusher {
                         }
                         return Ok((Outcome::Consumed(consumed), 0));
                     }
-                    kept @ Report::Kept { .. } => break Some(kept),
+                    report @ (Report::Kept { .. } | Report::Recalled) => break Some(report),
                 },
                 Some(Err(Lost { reason, was_sent: false, .. })) => return Err(Outcome::Unsent(format!("{address}: {reason}"))),
                 _ if is_job && handle.is_sent() => break None,
@@ -191,7 +191,7 @@ impl Pusher {
                 }
             }
         };
-        self.job = Some(Box::new(Job { handle, unread }));
+        self.job = Some(Box::new(Job::new(handle, unread)));
         Err(Outcome::GivenBack)
     }
 
