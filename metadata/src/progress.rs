@@ -55,6 +55,9 @@ pub struct Progress {
     pub selected: Option<Selection>,
     /// Which results of workers count for this progress. Only [`from_node`](Self::from_node) sets it.
     pub epoch: Option<StoredEpoch>,
+    /// Earlier epochs whose successes count too, oldest first, each with the id up to which they do.
+    /// Only [`from_node`](Self::from_node) sets it.
+    pub predecessors: Vec<(u64, MessageId)>,
     /// By the upper half of an earlier epoch: the id up to which its pushes have not been replayed.
     /// Only [`from_node`](Self::from_node) sets it.
     pub lineages: BTreeMap<u32, MessageId>,
@@ -162,6 +165,8 @@ struct Fields {
     epoch: Option<Record>,
     #[serde(skip_serializing_if = "Option::is_none")]
     epoch_to: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    predecessors: Vec<(String, String)>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lineages: Option<Lineages>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -252,6 +257,7 @@ impl Progress {
                 selected: self.selected.clone(),
                 epoch: self.epoch.map(|epoch| Record::new(epoch.token, checkpoint)),
                 epoch_to: self.epoch.and_then(|epoch| epoch.last).map(|id| id.to_string()),
+                predecessors: self.predecessors.iter().map(|(epoch, id)| (format!("{epoch:x}"), id.to_string())).collect(),
                 started_to: self.started_to.map(|id| id.to_string()),
                 ahead: join(self.ahead.iter().map(MessageId::to_string)),
                 skips: self.skips.iter().map(SkipFields::new).collect(),
@@ -313,8 +319,10 @@ impl Progress {
         let epoch = fields.epoch_at(checkpoint);
         let has_record = fields.record.is_some();
         let record = fields.record.filter(|record| record.version == checkpoint.version);
+        let predecessor = |(epoch, id): &(String, String)| u64::from_str_radix(epoch, 16).ok().zip(id.parse().ok());
         Self {
             epoch,
+            predecessors: fields.predecessors.iter().filter(|_| epoch.is_some()).filter_map(predecessor).collect(),
             lineages: fields.lineages.and_then(|lineages| lineages.parse(checkpoint)).unwrap_or_default(),
             has_void_record: has_record && record.is_none(),
             record: record.and_then(|record| record.token_at(checkpoint)),

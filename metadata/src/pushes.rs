@@ -78,6 +78,16 @@ mod tests {
     }
 
     #[test]
+    fn predecessors_count_only_with_their_epoch() {
+        let epoch = Some(crate::StoredEpoch::new(0xdef, None));
+        let progress = Progress { epoch, predecessors: vec![(0xabc, MessageId::new(9, 2))], ..Progress::default() };
+        let (payload, _) = progress.to_payload(at(6), 1000);
+        assert!(payload.ends_with(br#""predecessors":[["abc","9:2"]]}"#));
+        assert_eq!(Progress::from_node(&payload, at(7)), progress);
+        assert_eq!(Progress::from_node(&payload, at(8)), Progress::default());
+    }
+
+    #[test]
     fn lineages_count_only_at_the_version_of_their_write() {
         let progress = Progress { lineages: [(0xabc, MessageId::new(9, 2))].into(), ..Progress::default() };
         let (payload, _) = progress.to_payload(at(6), 1000);

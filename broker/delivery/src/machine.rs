@@ -268,13 +268,13 @@ impl Delivery {
                 self.wake(Cause::Resume);
             }
             Event::ResumeKey(page) => {
-                self.hold.void();
+                self.hold.void_failures();
                 for id in page.lanes(&self.lanes, self.recorder.record(), self.cursor.mark().after).0 {
                     self.lanes.update(id, |lane| fail::wake(lane, Cause::Resume, &mut self.retry, self.poison, now));
                 }
             }
             Event::ResumeMessage(id) => {
-                self.hold.void();
+                self.hold.void_failures();
                 single::resume(&mut self.lanes, ordinal(id));
             }
             Event::Skip(id) => poison::skip(&mut self.lanes, id),
@@ -783,7 +783,7 @@ impl Delivery {
     fn wake(&mut self, cause: Cause) {
         if cause == Cause::Resume {
             self.floor.forget_attempts();
-            self.hold.void();
+            self.hold.void_failures();
         }
         fail::wake_all(&mut self.lanes, cause, &mut self.retry, self.poison);
         if let Some(record) = self.recorder.record_mut() {

@@ -475,9 +475,9 @@ impl Subscription {
     }
 
     /// Keeps the results of later pushes from counting for a copy of the present checkpoints.
-    pub fn void_epochs(&self) {
+    pub fn begin_new_epochs(&self) {
         for worker in self.workers().iter().filter(|worker| !worker.is_resting()) {
-            worker.handle(Event::Hold(HoldEvent::Void));
+            worker.handle(Event::Hold(HoldEvent::Copied));
         }
     }
 

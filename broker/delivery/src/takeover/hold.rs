@@ -14,6 +14,7 @@ use super::carried::Carried;
 use super::finished::{Finished, Proof};
 use super::lineages::Lineages;
 use super::listing::{self, Jobs};
+use super::predecessors::Predecessors;
 use super::redriven::Redriven;
 use crate::call::{CallId, Reply, Request};
 use crate::choose::adoption::Unadopted;
@@ -61,8 +62,8 @@ pub enum HoldEvent<'a> {
     Collected { is_leaving: bool },
     /// [`Recovery::Store`] has ended. If it has failed, delivery goes on. Until a write succeeds, a crash leads back to the previous epoch.
     Stored(Epoch),
-    /// The results so far must not count for the progress that is stored from now on, nor later ones for a copy of the earlier progress.
-    Void,
+    /// The stored progress has been copied, as for a backup. The results of later pushes must not count for the copy.
+    Copied,
 }
 
 /// What the caller has to do before messages can be sent.
@@ -120,6 +121,7 @@ pub struct Hold {
     held: BTreeMap<u64, Vec<Job>>,
     carried: Carried,
     lineages: Lineages,
+    predecessors: Predecessors,
     /// The token of a former owner's calls. It is 0 once a seek has made their results void.
     former: Option<u64>,
     /// The newest message that a former owner can have sent, or 0 if the checkpoint had passed it.
@@ -155,6 +157,7 @@ impl Hold {
             held: BTreeMap::new(),
             carried: Carried::new(),
             lineages: Lineages::new(progress.lineages.clone()),
+            predecessors: Predecessors::default(),
             former: progress.former_calls,
             inherited_to: last.map_or(0, ordinal),
             started_to: progress.started_to.map_or(0, ordinal),
@@ -183,6 +186,7 @@ impl Hold {
         if let Some(stored) = progress.epoch {
             let last = stored.last.map_or(last, |earlier| earlier.min(last));
             hold.epoch = Some((Epoch::from_bits(stored.token), EpochState::Inherited(last)));
+            hold.predecessors = Predecessors::new(&progress.predecessors, last);
         }
         hold
     }
@@ -241,7 +245,7 @@ impl Hold {
                 self.carried.set_first_call(calls.next_id());
             }
             HoldEvent::Stored(_) => {}
-            HoldEvent::Void => self.void(),
+            HoldEvent::Copied => self.replace_keeping_successes(|_, random| Epoch::random(random)),
         }
     }
 
@@ -252,9 +256,11 @@ impl Hold {
         while self.ahead.first().is_some_and(|id| ordinal(*id) <= checkpoint || self.ahead.len() > MAX_AHEAD) {
             self.ahead.pop_first();
         }
+        self.predecessors.forget_passed(checkpoint);
         let may_have_jobs = self.has_workers || self.is_waiting() || (self.epoch.is_some() && calls.count() > 0);
         if may_have_jobs != self.epoch.is_some() {
             self.epoch = may_have_jobs.then(|| (Epoch::random(&mut self.random), EpochState::New));
+            self.predecessors = Predecessors::default();
             self.revision += 1;
         }
         self.revision += u64::from(calls.take_job_change());
@@ -333,6 +339,7 @@ impl Hold {
     #[inline]
     pub(crate) fn on_send(&mut self, calls: &mut Calls, request: &mut Request, first: MessageId) {
         self.is_repeating |= !request.is_redelivery && ordinal(first) <= self.started_to;
+        self.redriven.stop_passing_on();
         self.stamp(request, first);
         if let Some((epoch, slice)) = request.epoch.zip(request.slices.last()) {
             self.lineages.note_push(epoch, slice.last);
@@ -386,7 +393,7 @@ impl Hold {
             ordinal(id) <= self.former_repeated_to && epoch != self.former_epoch
         };
         let is_listed = || self.awaited_with(id).any(|job| job.epoch == epoch);
-        let is_earlier = epoch.is_some() && epoch != self.present_epoch();
+        let is_earlier = epoch.is_some_and(|epoch| Some(epoch) != self.present_epoch() && !self.predecessors.covers(epoch, id));
         let has_missed_earlier_wait = is_earlier && may_precede_repeat && !is_listed();
         has_missed_earlier_wait || (self.is_repeating && !self.is_waiting())
     }
@@ -427,6 +434,11 @@ impl Hold {
         self.replace_epoch(|_, random| Epoch::random(random));
     }
 
+    /// A message's attempts start again, so an earlier failure could pass for that of its next run.
+    pub(crate) fn void_failures(&mut self) {
+        self.replace_keeping_successes(Epoch::next);
+    }
+
     /// The call holds back the messages before these. The job has to run again after them, so its result must never count.
     pub(super) fn note_ahead(&mut self, calls: &mut Calls, call: CallId, ids: &[MessageId]) {
         if let Some(call) = calls.get_mut(call) {
@@ -445,12 +457,17 @@ impl Hold {
 
     /// Whether a run of this message under this proof can count, whichever worker reports it.
     pub fn accepts(&self, proof: Proof, id: MessageId) -> bool {
-        self.accepts_from(proof, id, |_| true)
+        self.accepts_from(proof, id, |_| true) || self.accepts_success(proof, id)
     }
 
     /// Whether this result counts for this message.
     pub(super) fn accepts_result(&self, result: &Finished, id: MessageId) -> bool {
         self.accepts_from(result.proof, id, |worker| result.worker_id == Some(worker))
+            || (result.is_consumed() && self.accepts_success(result.proof, id))
+    }
+
+    fn accepts_success(&self, proof: Proof, id: MessageId) -> bool {
+        matches!(proof, Proof::Epoch(epoch) if self.predecessors.covers(epoch, id))
     }
 
     /// A result of an earlier epoch counts only for a listed job that its reporter began in that epoch. Any other is the result of a
@@ -464,7 +481,7 @@ impl Hold {
             (Proof::Token(token), _) => token != 0 && self.former == Some(token),
             (Proof::Epoch(_), Some((_, EpochState::Inherited(last)))) if id > last => false,
             (Proof::Epoch(reported), Some((epoch, _))) => {
-                // A long job outlasts a backup or a `resume`, which start a new lineage and replay nothing.
+                // A long job outlasts a backup, which starts a new lineage and replays nothing.
                 let is_unreplayed = || self.lineages.covers(reported, id) && !self.ahead.contains(&id);
                 let is_own_run = |job: &Job| job.is_running && job.epoch == Some(reported) && is_reporter(job.worker);
                 let is_listed = || self.awaited_with(id).any(is_own_run);
@@ -504,6 +521,7 @@ impl Hold {
         let ended_to = if self.redriven.has_released() { MessageId::MIN } else { ended_to };
         self.redriven.describe(progress);
         progress.lineages = self.lineages.to_store(ended_to, self.present_epoch());
+        progress.predecessors = self.predecessors.to_store();
         progress.has_workers = self.may_have_jobs();
         progress.ahead = self.ahead.iter().copied().collect();
         progress.former_calls = self.former;
@@ -528,7 +546,7 @@ impl Hold {
     /// Whether workers may have valid results, which have yet to be claimed.
     pub fn awaits_results(&self) -> bool {
         let has_pushes = matches!(self.epoch, Some((_, EpochState::InUse | EpochState::Inherited(_))));
-        has_pushes && (self.wait != Wait::None || self.collecting == Collecting::Results)
+        (has_pushes || !self.predecessors.is_empty()) && (self.wait != Wait::None || self.collecting == Collecting::Results)
     }
 
     /// Whether workers are reporting, or their reports are being applied.
@@ -590,7 +608,23 @@ impl Hold {
         }
     }
 
+    fn replace_keeping_successes(&mut self, next: fn(Epoch, &mut fastrand::Rng) -> Epoch) {
+        let Some((epoch, state)) = self.epoch else { return };
+        let sent_to = match state {
+            EpochState::New | EpochState::Needed => None,
+            EpochState::InUse => self.lineages.sent_to(epoch),
+            EpochState::Inherited(last) => Some(last),
+        };
+        let predecessors = std::mem::take(&mut self.predecessors);
+        self.replace_epoch(next);
+        self.predecessors = predecessors;
+        if let Some(sent_to) = sent_to {
+            self.predecessors.add(epoch, sent_to);
+        }
+    }
+
     fn replace_epoch(&mut self, next: fn(Epoch, &mut fastrand::Rng) -> Epoch) {
+        self.predecessors = Predecessors::default();
         if let Some((epoch, _)) = self.epoch {
             self.epoch = Some((next(epoch, &mut self.random), EpochState::New));
             self.carried.set_first_call(CallId::MAX);

@@ -1,7 +1,7 @@
 //! Tells whether a replay has come since a push.
 //!
 //! A worker names a run for ten minutes after its end. If the operator seeks back meanwhile, that run must not pass for the replay.
-//! Comparing its epoch with the present one is not enough, because a backup, a `resume` and the return of the only worker start new
+//! Comparing its epoch with the present one is not enough, because a backup and the return of the only worker start new
 //! lineages too, and replay nothing. So the partition remembers how far each lineage has sent, and a replay lowers those limits.
 
 use std::collections::BTreeMap;
@@ -44,8 +44,12 @@ impl Lineages {
         }
     }
 
+    pub(super) fn sent_to(&self, epoch: Epoch) -> Option<MessageId> {
+        self.sent_to.get(&epoch.lineage()).copied()
+    }
+
     pub(super) fn covers(&self, epoch: Epoch, id: MessageId) -> bool {
-        self.sent_to.get(&epoch.lineage()).is_some_and(|sent_to| id <= *sent_to)
+        Some(id) <= self.sent_to(epoch)
     }
 
     /// Those that have sent messages after this one, apart from that of the `present` epoch, which is stored anyway.

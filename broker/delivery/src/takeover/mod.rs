@@ -18,6 +18,7 @@ mod hold;
 mod job;
 mod lineages;
 mod listing;
+mod predecessors;
 mod redriven;
 mod results;
 mod search;

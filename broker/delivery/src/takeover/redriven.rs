@@ -23,12 +23,14 @@ pub(super) struct Redriven {
     released: BTreeSet<Run>,
     /// The former owner has listed these.
     inherited: BTreeSet<Run>,
+    /// Their workers may not have been heard yet, so the next owner has to know them too.
+    is_passed_on: bool,
 }
 
 impl Redriven {
     pub(super) fn new(progress: &Progress) -> Self {
         let inherited = progress.redriven.iter().flat_map(|(worker, ids)| ids.iter().map(|id| (*worker, *id))).collect();
-        Self { running: BTreeMap::new(), released: BTreeSet::new(), inherited }
+        Self { running: BTreeMap::new(), released: BTreeSet::new(), inherited, is_passed_on: true }
     }
 
     /// Notes who runs the letter of this call, or that nobody does. Returns whether the list has changed.
@@ -51,6 +53,11 @@ impl Redriven {
     /// Their workers have had their time to report.
     pub(super) fn forget_released(&mut self) {
         self.released.clear();
+        self.stop_passing_on();
+    }
+
+    pub(super) const fn stop_passing_on(&mut self) {
+        self.is_passed_on = false;
     }
 
     /// A replay begins, and the runs without a call may have ended before it.
@@ -68,7 +75,8 @@ impl Redriven {
     }
 
     pub(super) fn describe(&self, progress: &mut Progress) {
-        let runs: BTreeSet<&Run> = self.running.values().chain(&self.released).collect();
+        let inherited = self.inherited.iter().filter(|_| self.is_passed_on);
+        let runs: BTreeSet<&Run> = self.running.values().chain(&self.released).chain(inherited).collect();
         for (worker, id) in runs.into_iter().take(MAX_LISTED) {
             progress.redriven.entry(*worker).or_default().push(*id);
         }

@@ -144,7 +144,7 @@ fn results_count_while_a_redrive_waits_for_their_key() {
 fn commands_that_repeat_messages_void_the_results() {
     let rescan = Event::Rescan { filter: 0, may_exclude: false };
     let replay = Event::Replay(Checkpoint::at(id(0)));
-    for event in [Event::Resume(1), Event::ResumeMessage(id(1)), rescan, replay, Event::Hold(HoldEvent::Void)] {
+    for event in [rescan, replay] {
         let (mut fixture, epoch) = after_crash();
         fixture.delivery.handle(event.clone(), fixture.now);
         apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
@@ -153,8 +153,20 @@ fn commands_that_repeat_messages_void_the_results() {
 }
 
 #[test]
+fn a_retry_or_a_backup_voids_failures_and_keeps_successes() {
+    for event in [Event::Resume(1), Event::ResumeMessage(id(1)), Event::Hold(HoldEvent::Copied)] {
+        let (mut fixture, epoch) = after_crash();
+        fixture.delivery.handle(event.clone(), fixture.now);
+        fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+        fixture.crash();
+        apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0), result(epoch, id(2), End::Reply(Reply::Rejected), 1)]);
+        assert_eq!((fixture.checkpoint(), fixture.delivery.needs(Need::Letters)), (id(1), false), "{event:?}");
+    }
+}
+
+#[test]
 fn the_result_of_a_listed_job_outlasts_a_backup_but_not_a_replay() {
-    for (event, checkpoint) in [(Event::Hold(HoldEvent::Void), 1), (Event::Replay(Checkpoint::at(id(0))), 0)] {
+    for (event, checkpoint) in [(Event::Hold(HoldEvent::Copied), 1), (Event::Replay(Checkpoint::at(id(0))), 0)] {
         let (mut fixture, epoch) = after_crash();
         let call = fixture.adopt(&[1]).unwrap();
         fixture.hold(HoldEvent::Running { call, worker: Some(7), message: Some(id(1)) });

@@ -64,7 +64,7 @@ async fn pin_queues(broker: &Context, when_offline: WhenOffline) -> Result<Optio
     let mut files = vec![blocking(move || PinnedFile::journal(&RealDisk, &journal)).await?];
     // After a restore, everything since the backup runs again, whatever the workers remember.
     for subscription in broker.registry.queues().iter().flat_map(|queue| queue.subscriptions()) {
-        subscription.void_epochs();
+        subscription.begin_new_epochs();
     }
     if shapes(broker).await? != queues {
         return Ok(None);
