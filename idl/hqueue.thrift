@@ -1090,7 +1090,11 @@ struct TChangedJobs {
   /** From retryJobs: how many of the jobs an operator had set aside with skip. */
   4: optional i64 setAside,
   /** From retryJobs: dead jobs that were not retried, because they belong to an earlier subscriber of this name and the present match excludes them. */
-  5: optional i64 leftOut
+  5: optional i64 leftOut,
+  /** From cancelJobs: matching schedules, which are kept. */
+  6: optional i64 keptSchedules,
+  /** From cancelJobs: matching delayed jobs that are kept, because their put has other messages too or other subscribers get them. */
+  7: optional i64 keptDelayed
 }
 
 /** A row of listJobsByState. Texts are cut to 256 bytes. The key and the arguments are left out for a caller that may not consume. */

@@ -38,6 +38,12 @@ pub struct ChangedJobs {
     /// Present if dead jobs were not retried, because they belong to an earlier subscriber of this name and the present `match` excludes them.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_out: Option<i64>,
+    /// Present if a cancel has kept matching schedules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept_schedules: Option<i64>,
+    /// Present if a cancel has kept matching delayed jobs, because their put has other messages too or other subscribers get them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept_delayed: Option<i64>,
 }
 
 impl From<TChangedJobs> for ChangedJobs {
@@ -48,6 +54,8 @@ impl From<TChangedJobs> for ChangedJobs {
             cursor: changed.cursor,
             set_aside: changed.set_aside,
             left_out: changed.left_out,
+            kept_schedules: changed.kept_schedules,
+            kept_delayed: changed.kept_delayed,
         }
     }
 }

@@ -12,6 +12,8 @@ pub struct PendingSkip {
     pub key: Option<u64>,
     /// Later messages are not affected.
     pub to: MessageId,
+    /// If it is set, only the released messages of delayed puts match, and only if their handles have a lower sequence number.
+    pub released_below: Option<u64>,
 }
 
 /// The form in a checkpoint node.
@@ -23,26 +25,33 @@ pub(crate) struct SkipFields {
     key: Option<String>,
     #[serde(default)]
     to: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    released_below: Option<u64>,
 }
 
 impl PendingSkip {
     #[must_use]
     pub const fn new(topic: Option<u64>, key: Option<u64>, to: MessageId) -> Self {
-        Self { topic, key, to }
+        Self { topic, key, to, released_below: None }
     }
 }
 
 impl SkipFields {
     pub(crate) fn new(skip: &PendingSkip) -> Self {
         let text = |hash: u64| format!("{hash:x}");
-        Self { topic: skip.topic.map(text), key: skip.key.map(text), to: skip.to.to_string() }
+        Self {
+            topic: skip.topic.map(text),
+            key: skip.key.map(text),
+            to: skip.to.to_string(),
+            released_below: skip.released_below,
+        }
     }
 
     /// An invalid entry is ignored, because it could otherwise match more than the command did.
     pub(crate) fn parse(&self) -> Option<PendingSkip> {
         let hash = |text: Option<&str>| text.map(|text| u64::from_str_radix(text, 16)).transpose().ok();
         let skip = PendingSkip::new(hash(self.topic.as_deref())?, hash(self.key.as_deref())?, self.to.parse().ok()?);
-        (skip.topic.is_some() || skip.key.is_some()).then_some(skip)
+        (skip.topic.is_some() || skip.key.is_some()).then_some(PendingSkip { released_below: self.released_below, ..skip })
     }
 }
 
@@ -68,6 +77,15 @@ mod tests {
         assert!(payload.ends_with(br#""cancelled":"5:0 4:2","cancels":[{"key":"1","to":"7:1"}]}"#));
         assert_eq!(Progress::from_payload(&payload, MessageId::MIN), progress);
         assert_eq!(progress.last_discarded(), Some(MessageId::new(9, 2)));
+    }
+
+    #[test]
+    fn a_cancellation_can_be_limited_to_released_jobs() {
+        let cancel = PendingSkip { released_below: Some(40), ..PendingSkip::new(None, Some(1), MessageId::new(7, 1)) };
+        let progress = Progress { cancels: vec![cancel], ..Progress::default() };
+        let (payload, _) = progress.to_payload(Checkpoint::at(MessageId::MIN), usize::MAX);
+        assert!(payload.ends_with(br#""cancels":[{"key":"1","to":"7:1","released_below":40}]}"#));
+        assert_eq!(Progress::from_payload(&payload, MessageId::MIN), progress);
     }
 
     #[test]

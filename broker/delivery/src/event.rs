@@ -199,8 +199,11 @@ pub enum Event<'a> {
     SkipSelected(Selection),
     /// The same, but they end without dead letters.
     CancelSelected(Selection),
-    /// A search has found no job that either kind of selection still covers.
-    SkipsCompleted,
+    /// A search has found no job that these selections still cover.
+    SkipsCompleted {
+        skips: &'a [Selection],
+        cancels: &'a [Selection],
+    },
     /// This job is not sent from now on, and ends without a dead letter unless a call in flight consumes it.
     Cancel(MessageId),
     /// These cancelled jobs had ended before the latest write of the record began, and have not been replayed since.

@@ -87,6 +87,9 @@ impl Delivery {
         let hold = Hold::new(&progress, checkpoint.id, last, fastrand::Rng::with_seed(!seed));
         let mut lanes = Lanes::new(rules, floor.mark());
         *lanes.skips_mut() = Skips::new(&progress);
+        if progress.has_void_record {
+            lanes.skips_mut().end_selected_cancels();
+        }
         let restored = if progress.topics == filter { Restored::new(progress) } else { None };
         Self {
             phase,
@@ -293,7 +296,7 @@ impl Delivery {
             },
             Event::SkipSelected(selection) => self.lanes.skips_mut().skip(selection),
             Event::CancelSelected(selection) => self.lanes.skips_mut().cancel(selection),
-            Event::SkipsCompleted => self.lanes.skips_mut().forget_selections(),
+            Event::SkipsCompleted { skips, cancels } => self.lanes.skips_mut().forget_selections(skips, cancels),
             Event::Cancel(id) => self.lanes.skips_mut().cancel_id(id),
             Event::CancellationsRecorded(ids) => {
                 let recorded_to = self.usable_record().filter(|record| record.is_stored()).map_or(0, |record| record.end().after);
@@ -582,7 +585,10 @@ impl Delivery {
     /// Takes the next phase if its condition is met, and moves the checkpoint.
     fn settle(&mut self) {
         match self.phase {
-            Phase::Abandoning if self.calls.count() == 0 => self.restart(self.floor.checkpoint()),
+            Phase::Abandoning if self.calls.count() == 0 => {
+                self.lanes.skips_mut().end_selected_cancels();
+                self.restart(self.floor.checkpoint());
+            }
             // A lane that waits for a lookup has no place among the others yet.
             Phase::Draining(change) if self.calls.count() == 0 && !self.needs(Need::Lookup) => self.apply(change),
             _ => {}
@@ -818,6 +824,7 @@ impl Delivery {
         let is_found = head.is_some();
         if !is_found {
             self.hold.lose_record();
+            self.lanes.skips_mut().end_selected_cancels();
         }
         let Some(head) = head.filter(|head| head.complete_to() > self.floor.mark().after) else {
             self.phase = self.phase.opened();

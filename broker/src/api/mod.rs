@@ -213,7 +213,7 @@ impl Api {
             attempts: Attempts::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)),
             test_events: TestEvents::new(broker(), records()),
             jobs: JobLists::new(broker(), records()),
-            job_changes: JobChanges::new(broker(), Arc::clone(&job_statuses)),
+            job_changes: JobChanges::new(broker(), records(), Arc::clone(&job_statuses)),
             named_puts: NamedPuts::new(broker(), Arc::clone(&delayed), Arc::clone(&job_statuses)),
             job_statuses,
             delayed_explainer,

@@ -272,6 +272,11 @@ impl LetterIndex {
         self.state.lock().subscribers.get(&key.subscriber)?.any_id_of((key.partition, key.id))
     }
 
+    /// Whether the subscriber has an ordinary or a pending letter.
+    pub fn has_any(&self, subscriber: &str) -> bool {
+        self.state.lock().subscribers.get(subscriber.as_bytes()).is_some_and(|letters| letters.len() + letters.pending.len() > 0)
+    }
+
     /// Returns `None` if the subscriber has no pending letters.
     pub fn with_pending<T>(&self, subscriber: &str, visit: impl FnOnce(&mut PendingLetters) -> T) -> Option<T> {
         let mut state = self.state.lock();

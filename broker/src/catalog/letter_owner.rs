@@ -112,7 +112,7 @@ mod tests {
         assert!(!recipient.leaves_out_offer(|_| None));
         for (subscriber_created, expected) in [(CREATED, [false; 2]), (1, [true; 2])] {
             let mut pending = letter("acme");
-            RetryMark { attempts: 0, due_ms: 0, subscriber_created }.put_on(&mut pending);
+            RetryMark { attempts: 0, crashes: 0, due_ms: 0, subscriber_created }.put_on(&mut pending);
             assert_eq!(left_out(&recipient, &pending), expected);
         }
     }

@@ -33,6 +33,7 @@ pub struct PendingLetters {
     topics: LetterTopics,
     /// Those that were in calls when their workers were last asked.
     pub running: BTreeSet<Origin>,
+    cancelled: BTreeSet<Origin>,
 }
 
 impl PendingLetter {
@@ -63,6 +64,11 @@ impl PendingLetters {
         self.letters.iter_from((PackedId::new(id), 0)).map(|((id, partition), letter)| ((partition, id.get()), letter))
     }
 
+    /// The letters that only wait for the end of a running attempt.
+    pub fn cancelled(&self) -> impl Iterator<Item = Origin> {
+        self.cancelled.iter().copied()
+    }
+
     /// Moves the due time of a letter in memory alone, so a restart offers it sooner.
     pub fn postpone(&mut self, origin @ (partition, id): Origin, due_ms: i64) {
         if let Some(mut letter) = self.get(origin) {
@@ -81,7 +87,7 @@ impl PendingLetters {
                 let topic = names.get(&letter.topic).and_then(|count| count.topic.clone());
                 RetryLoad { partition, topic_id: letter.topic, topic, due: 0, running: 0, waiting: 0, due_since: None }
             });
-            if self.running.contains(&origin) {
+            if self.running.contains(&origin) || letter.mark.is_cancelled() {
                 load.running += 1;
             } else if letter.mark.due_ms > now_ms {
                 load.waiting += 1;
@@ -96,6 +102,7 @@ impl PendingLetters {
     /// The message must have no pending letter.
     pub(super) fn add(&mut self, (partition, id): Origin, letter: PendingLetter, topic: &[u8]) {
         self.topics.add(topic);
+        self.cancelled.extend(letter.mark.is_cancelled().then_some((partition, id)));
         self.letters.insert((PackedId::new(id), partition), letter);
     }
 
@@ -104,6 +111,7 @@ impl PendingLetters {
         let letter = self.letters.remove((PackedId::new(id), partition))?;
         self.topics.remove(letter.topic);
         self.running.remove(&origin);
+        self.cancelled.remove(&origin);
         Some(letter.id)
     }
 
@@ -112,6 +120,7 @@ impl PendingLetters {
             let is_kept = keeps(letter.id, (partition, id.get()));
             if !is_kept {
                 self.topics.remove(letter.topic);
+                self.cancelled.remove(&(partition, id.get()));
             }
             is_kept
         });

@@ -8,6 +8,7 @@
 //! A redrive sends letters to their subscriber again. Nothing is put into `q`, so no other subscriber sees them and no checkpoint moves.
 //!
 //! 1. The command runs on the broker that owns `q.dlq` (`redrive`). `selection` reads the letters, and `agenda` picks the next ones.
+//!    `confirmation` has their partitions store that they are dead.
 //! 2. `offers` hands each letter to the `SubscriptionWorker` of its original partition, which may be on another broker. It repeats this
 //!    *offer* until there is a result. A letter that is no longer offered is withdrawn, so an interrupted command stops further letters.
 //! 3. That worker's `Delivery` sends the letter in turn with ordinary messages, and gives it one attempt.
@@ -23,6 +24,7 @@
 //! A retry is a redrive that the broker carries out by itself, with all the attempts of the job's task. `retries/` explains it.
 
 mod agenda;
+mod confirmation;
 mod former;
 mod offers;
 mod redrive;
@@ -32,6 +34,7 @@ mod store;
 
 use std::sync::Arc;
 
+pub use confirmation::Confirmation;
 use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{MetadataStore, QueueState, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
@@ -219,6 +222,15 @@ impl DeadLetterBox for DeadLetters {
             let queue = self.registry.find(queue.as_bytes()).await.map_err(|refusal| refusal.message)?;
             let letters = self.find(&queue, partition, id).await.map_err(|refusal| refusal.message)?;
             Ok(letters.iter().any(|letter| letter.subscriber.as_deref() == Some(subscriber.as_bytes())))
+        })
+    }
+
+    fn may_have_any<'a>(&'a self, queue: &'a str, subscriber: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            match self.registry.find(dead_letter_queue(queue).as_bytes()).await {
+                Ok(letters) => !letters.owns(0) || letters.letters.as_ref().is_none_or(|index| index.has_any(subscriber)),
+                Err(refusal) => !refusal.is_not_found(),
+            }
         })
     }
 

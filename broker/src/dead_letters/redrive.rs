@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::agenda::{Agenda, MAX_HELD, Origin};
 use super::offers::Owners;
 use super::selection::{Letter, Selection};
-use super::store;
+use super::{Confirmation, store};
 use crate::catalog::Queue;
 use crate::catalog::letter_format::Key;
 use crate::catalog::letter_format::Removal;
@@ -82,11 +82,16 @@ impl Redrives {
         };
         let mut agenda = self.resume(&selection).unwrap_or_else(|| Agenda::new(&record.options, selection.start));
         let mut owners = Owners::new(router, queue, selection.subscriber);
+        let mut confirmation = Confirmation::new(router, queue, selection.subscriber);
         let deadline = Instant::now() + TIME_LIMIT;
         let mut moved_at = Instant::now();
         let mut wait = SHORTEST_CYCLE;
         loop {
             totals.accepted += fill(&mut agenda, &mut selection).await?;
+            // A redrive has to work on a full disk. Without the confirmation, a crash can only make a job dead again.
+            let _ = confirmation
+                .obtain(selection.letters, agenda.window().map(|letter| (letter.stored_id, &letter.key)).collect())
+                .await;
             if moved_at.elapsed() >= REDELIVERY_PATIENCE {
                 totals.obstacle.get_or_insert_with(|| NO_ANSWER.to_owned());
             }

@@ -7,7 +7,7 @@ use hqueue_protocol::generated::{TDeadLetterID, TMessage};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
-use super::store;
+use super::{Confirmation, store};
 use crate::catalog::letter_format::{self, Key, Removal};
 use crate::catalog::{OwnLetters, Queue};
 use crate::partition::{MessageScanner, TopicFilter};
@@ -75,7 +75,7 @@ impl<'a> Selection<'a> {
     }
 
     /// Removes the selected dead letters, and returns how many there were.
-    pub async fn remove(mut self) -> Result<i32, Refusal> {
+    pub async fn remove(mut self, mut confirmation: Confirmation<'_>) -> Result<i32, Refusal> {
         // The index still lists an expired letter for a while.
         let Some(first) = self.letters.store.statistics(0).await?.first else { return Ok(0) };
         let mut from = first.max(self.start);
@@ -84,6 +84,7 @@ impl<'a> Selection<'a> {
             let page = self.keys(from).await?;
             let Some((last, _)) = page.last() else { return Ok(to_i32(removed)) };
             from = last.successor();
+            confirmation.obtain(self.letters, page.iter().map(|(id, key)| (*id, key)).collect()).await?;
             let keys: Vec<Key> = page.into_iter().map(|(_, key)| key).collect();
             removed += store::remove(self.letters, &keys, Removal::Dropped).await?.len();
         }

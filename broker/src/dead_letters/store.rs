@@ -48,7 +48,7 @@ pub async fn add_local(queue: &Queue, letters: Vec<TMessage>) -> Result<(), Refu
 pub(super) async fn remove_accepted(queue: &Queue, accepted: &RemoveAccepted) -> Result<(), Refusal> {
     let index = index_of(queue)?;
     // A replay names every message that it has consumed, and most of those have no letter.
-    if index.oldest(&accepted.subscriber).is_none() && index.with_pending(&accepted.subscriber, |_| ()).is_none() {
+    if !index.has_any(&accepted.subscriber) {
         return Ok(());
     }
     let why = if accepted.are_cancelled { Removal::Cancelled } else { Removal::Accepted };

@@ -60,6 +60,7 @@ pub(super) enum Request {
     Lookup(PutKey, Reply<Option<Scheduled>>),
     List(Listed, Option<Handle>, usize, Reply<Vec<DelayedPut>>),
     Read(Handle, Reply<Option<Bytes>>),
+    NextSequence(Reply<u64>),
     Match(JobSelector, Vec<DelayedPut>, Reply<Vec<Matched>>),
 }
 
@@ -92,6 +93,7 @@ impl Request {
             Self::List(.., reply) => !reply.is_closed(),
             Self::Match(.., reply) => !reply.is_closed(),
             Self::Read(_, reply) => !reply.is_closed(),
+            Self::NextSequence(reply) => !reply.is_closed(),
         }
     }
 
@@ -112,6 +114,7 @@ impl Request {
             Self::List(.., reply) => drop(reply.send(Err(refusal))),
             Self::Match(.., reply) => drop(reply.send(Err(refusal))),
             Self::Read(_, reply) => drop(reply.send(Err(refusal))),
+            Self::NextSequence(reply) => drop(reply.send(Err(refusal))),
         }
     }
 }

@@ -172,6 +172,7 @@ impl Releaser {
                 Request::Match(selector, puts, reply) => {
                     drop(reply.send(search::read_matches(&self.context, &self.schedule, &selector, puts).await));
                 }
+                Request::NextSequence(reply) => drop(reply.send(Ok(self.schedule.next_sequence()))),
                 Request::Lookup(key, reply) => lookups.push((key, reply)),
             }
         }

@@ -134,6 +134,11 @@ impl Scheduler {
         answer(self.request(handle.partition(), |reply| Request::Cancel(handle, reply))).await
     }
 
+    /// Every later put into this partition has at least this [`Handle::sequence`].
+    pub async fn next_sequence(&self, partition: i16) -> Result<u64, Refusal> {
+        answer(self.request(partition, Request::NextSequence)).await
+    }
+
     /// Releases a put before it is due, and returns whether it was pending. The caller holds the partition's ownership guard.
     pub async fn release_now(&self, handle: Handle) -> Result<bool, Refusal> {
         answer(self.request(handle.partition(), |reply| Request::Release(handle, reply))).await

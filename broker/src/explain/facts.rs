@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
+use crate::catalog::RetryMark;
 use crate::peer::calls::FormerLetter;
 use crate::subscription::{Call, CallResult, LogEntry, Obstacle, Standing, What};
 use crate::time::Moment;
@@ -163,4 +164,11 @@ pub(super) struct Letter {
     pub(super) error: String,
     /// Set while the job is being retried: when its next attempt is due, and whether one has failed since the command.
     pub(super) retry: Option<(Moment, bool)>,
+}
+
+impl Letter {
+    /// Whether its retry was cancelled while an attempt was running.
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.retry.is_some_and(|(due, _)| due.0 == RetryMark::NEVER)
+    }
 }

@@ -9,7 +9,9 @@ use hqueue_protocol::generated::TJobStatus;
 use super::delay::Delay;
 use super::facts::{Facts, Letter};
 use super::released::Release;
-use super::verdict::{Reason, Verdict, Wait, has_ended_since, of_gone, wait_of_retry, was_buried};
+use super::verdict::{
+    Reason, Verdict, Wait, has_ended_since, is_repeat_cancelled, last_success, of_gone, wait_of_retry, was_buried,
+};
 use crate::catalog::letter_format::Removal;
 use crate::subscription::{Call, MessageState, Mover, Standing, StandingDoubt, What};
 use crate::time::Moment;
@@ -75,6 +77,10 @@ pub struct JobOutcome {
     pub letter: LetterState,
     /// It has been dead, or a replay may have come after that.
     pub may_have_been_dead: bool,
+    /// Its latest run that has ended it was a success. A replay may have made it unfinished again.
+    pub has_succeeded: bool,
+    /// It keeps the state of that success, because its replay was cancelled.
+    is_replay_cancelled: bool,
     pub(super) subscriber: Option<Vec<u8>>,
     attempts: u32,
     error: Option<String>,
@@ -94,6 +100,8 @@ impl JobOutcome {
             awaits_letter: false,
             letter: LetterState::Absent,
             may_have_been_dead: false,
+            has_succeeded: false,
+            is_replay_cancelled: false,
             subscriber: None,
             attempts: 0,
             error: None,
@@ -118,8 +126,9 @@ impl JobOutcome {
         }
     }
 
+    /// Whether a cancel has ended the job or its replay.
     pub fn is_cancelled(&self) -> bool {
-        self.reason == Some(CANCELLED)
+        self.reason == Some(CANCELLED) || self.is_replay_cancelled
     }
 
     /// Whether a worker may yet report that it is running or has ended.
@@ -155,6 +164,9 @@ impl JobOutcome {
         };
         let is_replayed = facts.standing.as_ref().is_some_and(|standing| standing.replayed.is_some());
         outcome.may_have_been_dead = was_buried(facts) || (facts.lacks_history && is_replayed);
+        outcome.has_succeeded = last_success(facts).is_some();
+        outcome.is_replay_cancelled =
+            matches!(verdict, Verdict::Delivered { .. } | Verdict::Redriven { .. }) && is_repeat_cancelled(facts);
         let mut last_call = None;
         for past in &facts.past {
             if let Some(call) = past.own_result(facts.id) {
@@ -244,7 +256,13 @@ impl JobOutcome {
                 let has_failed = letter.retry.is_some_and(|(_, has_failed)| has_failed);
                 self.error.take_if(|_| !has_failed && facts.last_redelivery().is_some_and(Call::is_busy));
             }
-            Verdict::Cancelled { at } => self.finished = *at,
+            Verdict::Cancelled { at } => {
+                self.finished = *at;
+                if let Some(run) = unanswered_run(facts) {
+                    self.attempts = self.attempts.saturating_add(1);
+                    self.set_start(run);
+                }
+            }
             Verdict::LetterRemoved(letter) => {
                 let is_accepted = letter.removal == Some(Removal::Accepted);
                 self.add_letter(letter.attempts.saturating_add(is_accepted.into()), &letter.error);
@@ -277,6 +295,13 @@ impl JobOutcome {
             subscriber: self.subscriber,
         }
     }
+}
+
+/// The job's last call, if that was cut off while a consumer had it. A webhook's call may also have been cut off before it arrived.
+fn unanswered_run(facts: &Facts) -> Option<&Call> {
+    let last = facts.past.iter().rev().find(|past| past.is_own_call(facts.id))?;
+    let What::Call(call) = &last.event.what else { return None };
+    (call.is_cut_off() && !is_webhook(&call.endpoint)).then_some(call)
 }
 
 /// Why the webhook that a job waits for cannot be reached. Most events are never tried during such an outage, and have no error of their own.

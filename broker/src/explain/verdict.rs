@@ -159,7 +159,7 @@ pub(super) fn explanation(facts: &Facts) -> Verdict {
         return finished(facts, standing);
     }
     if standing.is_cancelled && standing.doubt != Some(StandingDoubt::Running) {
-        return Verdict::Cancelled { at: None };
+        return last_success(facts).unwrap_or(Verdict::Cancelled { at: None });
     }
     // A replayed message that can no longer be sent keeps its earlier ending.
     if (facts.wanted == Some(false) || facts.gone.is_some()) && facts.past.iter().any(|past| is_own_ending(facts, past)) {
@@ -214,6 +214,10 @@ fn finished(facts: &Facts, standing: &Standing) -> Verdict {
     let missed = facts.past.iter().position(|past| facts.gone.is_some() && matches!(past.event.what, What::Missed { .. }));
     let before_that = facts.past.get(..missed.unwrap_or(facts.past.len())).unwrap_or_default();
     let ending = before_that.iter().rev().find_map(|past| ended(facts, past));
+    let ending = ending.map(|ending| match ending {
+        Verdict::Cancelled { .. } => last_success(facts).unwrap_or(ending),
+        other => other,
+    });
     if let Some(letter) = facts.letter.as_ref().filter(|letter| !is_outdated(letter, ending.as_ref())) {
         return if standing.awaits_redrive { Verdict::Waiting(Wait::for_all(Reason::Call)) } else { of_letter(letter) };
     }
@@ -235,13 +239,37 @@ fn finished(facts: &Facts, standing: &Standing) -> Verdict {
     of_former_letter(facts).unwrap_or(Verdict::BelowCheckpoint)
 }
 
+/// The message's latest ending other than a cancel, if that is a success. Cancelling a replay does not undo it.
+pub(super) fn last_success(facts: &Facts) -> Option<Verdict> {
+    let mut endings = facts.past.iter().rev().filter(|past| is_own_ending(facts, past)).filter_map(|past| ended(facts, past));
+    let ending = endings.find(|ending| !matches!(ending, Verdict::Cancelled { .. }))?;
+    matches!(ending, Verdict::Delivered { .. } | Verdict::Redriven { .. }).then_some(ending)
+}
+
+/// Whether a cancel has kept the message from running again since its last run.
+pub(super) fn is_repeat_cancelled(facts: &Facts) -> bool {
+    let is_pending = facts.standing.as_ref().is_some_and(|standing| standing.is_cancelled && !standing.is_finished);
+    is_pending || matches!(facts.past.iter().rev().find_map(|past| ended(facts, past)), Some(Verdict::Cancelled { .. }))
+}
+
 fn of_letter(letter: &Letter) -> Verdict {
-    if letter.retry.is_some() { Verdict::Retried(letter.clone()) } else { Verdict::DeadLettered(letter.clone()) }
+    match letter.retry {
+        Some(_) if letter.is_cancelled() => Verdict::Cancelled { at: None },
+        Some(_) => Verdict::Retried(letter.clone()),
+        None => Verdict::DeadLettered(letter.clone()),
+    }
 }
 
 /// Whether the message has succeeded or was cancelled since, so that its letter is about to be removed.
 fn is_outdated(letter: &Letter, ending: Option<&Verdict>) -> bool {
-    matches!(ending, Some(Verdict::Delivered { at, .. } | Verdict::Redriven { at, .. } | Verdict::Cancelled { at: Some(at) }) if at.0 > letter.id.timestamp)
+    match ending {
+        // A cancel may have copied the letter just after the success.
+        Some(Verdict::Redriven { .. }) if letter.is_cancelled() => true,
+        Some(Verdict::Delivered { at, .. } | Verdict::Redriven { at, .. } | Verdict::Cancelled { at: Some(at) }) => {
+            at.0 > letter.id.timestamp
+        }
+        _ => false,
+    }
 }
 
 fn of_former_letter(facts: &Facts) -> Option<Verdict> {

@@ -14,8 +14,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::job_calls::{
-    Attempted, Candidates, ChangeLetters, ChangeOwnedJob, ChangedJob, ChangedLetters, FindCandidates, FindDelayedJobs, JobIds,
-    OfferRetries,
+    Candidates, ChangeLetters, ChangeOwnedJob, ChangedJob, ChangedLetters, FindCandidates, FindDelayedJobs, JobIds, OfferRetries,
 };
 use super::json_call::{JsonArgs, Question};
 use super::registration_args::RegistrationArgs;
@@ -58,8 +57,6 @@ questions! {
     ChangeOwnedJob = "changeOwnedJob" -> ChangedJob;
     FindCandidates = "findCandidates" -> Candidates;
     FindDelayedJobs = "findDelayedJobs" -> JobIds;
-    /// The answer has the progress of each offer, in their order.
-    OfferRetries = "offerRetries" -> Vec<Attempted>;
     CommandJobs = "commandJobs" -> Affected;
     CountWaits = "countWaits" -> u64;
     FindFormerLetters = "findFormerLetters" -> Vec<FormerLetter>;
@@ -72,6 +69,7 @@ questions! {
     ReadHistory = "readHistory" -> Vec<Sample>;
     ReadJobs = "readJobs" -> FoundJobs;
     ReadLag = "readLag" -> BTreeMap<i16, PartitionLag>;
+    ReadNextSequences = "readNextSequences" -> Sequences;
     /// The answer leaves out the subscribers that are active, have caught up and have no problem.
     ReadOutlines = "readOutlines" -> Vec<(String, Outline)>;
     ReadSighting = "readSighting" -> Sighting;
@@ -94,6 +92,8 @@ methods! {
     FindLeftover = "findLeftover" (rpc::DescribeQueueArgs) -> String;
     ForwardedRenew = "renew" (RegistrationArgs) -> ();
     ForwardedUnsubscribe = "unsubscribe" (RegistrationArgs) -> ();
+    /// The result is a list of [`Attempted`](super::job_calls::Attempted) as JSON.
+    OfferAttempts = "offerRetries" (OfferRetries) -> String;
     /// Like `clusterStatus`, but large queues are summarized from digests.
     Overview = "overview" (rpc::ClusterStatusArgs) -> TClusterStatus;
     /// Like `queueStatus`, but lists only these subscribers.
@@ -295,6 +295,18 @@ pub struct CommandJobs {
     /// The selector is a whole key under key ordering. Its lanes have the jobs, so no search is needed.
     #[serde(default)]
     pub is_whole_key: bool,
+    /// For [`JobCommand::CancelAgain`]: where the delayed puts begin that came after the command's first call.
+    #[serde(default)]
+    pub later_puts: Sequences,
+}
+
+/// By partition, a sequence number in the handles of delayed puts.
+pub type Sequences = BTreeMap<i16, u64>;
+
+/// Asks for the sequence number that the next delayed put gets in each of a broker's partitions.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadNextSequences {
+    pub queue: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -305,7 +317,7 @@ pub enum JobCommand {
     Resume,
     CountWaiting,
     Cancel,
-    /// Like `Cancel`, without counting the jobs.
+    /// Cancels the delayed jobs that were released before a search had reached them, without counting them.
     CancelAgain,
 }
 

@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use hqueue_json::JobSelector;
 use hqueue_protocol::generated::TJobStatus;
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::rpc::Arguments;
 use serde::{Deserialize, Serialize};
+use thrift::protocol::{TFieldIdentifier, TInputProtocol, TOutputProtocol, TType};
 
 use super::calls::IdFields;
+use super::json_call::JsonArgs;
 
 /// Each id is a timestamp and a sequence number.
 pub type IdsByPartition = BTreeMap<i16, Vec<(i64, i16)>>;
@@ -105,17 +109,43 @@ pub struct ChangedLetters {
     pub left: Option<LetterRange>,
 }
 
-/// Attempts of retries for the partitions of one broker.
+/// Attempts of retries for the partitions of one broker. The answer has the progress of each of `stopped`, and then of each offer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OfferRetries {
     pub queue: String,
     pub subscriber: String,
     /// In ascending order of their partitions.
     pub offers: Vec<OfferedAttempt>,
+    /// The message of the only offer, if that is too large to fit a request as text. It is sent in a field of its own.
+    #[serde(skip)]
+    pub large: Bytes,
+    /// The jobs whose retries are about to be cancelled. Each is `Running` if it has succeeded or may still do so.
+    #[serde(default)]
+    pub stopped: IdsByPartition,
     /// The jobs whose retries have been cancelled, by partition.
     pub withdrawn: IdsByPartition,
-    /// The jobs that are about to be retried. The call fails unless their partitions have stored that they are dead.
+    /// The jobs whose letters are about to be changed. The call fails unless their partitions have stored that they are dead.
     pub to_confirm: IdsByPartition,
+}
+
+impl Arguments for OfferRetries {
+    fn write_fields(&self, out: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+        let question = serde_json::to_vec(self).map_err(std::io::Error::from)?;
+        for (id, name, value) in [(1, "question", &*question), (2, "large", &*self.large)] {
+            out.write_field_begin(&TFieldIdentifier::new(name, TType::String, id))?;
+            out.write_bytes(value)?;
+            out.write_field_end()?;
+        }
+        Ok(())
+    }
+
+    fn read(input: &mut dyn TInputProtocol) -> thrift::Result<Result<Self, &'static str>> {
+        let Ok(JsonArgs(mut question)) = JsonArgs::<Self>::read(input)? else { return Ok(Err("question")) };
+        if input.read_field_begin()?.field_type == TType::String {
+            question.large = input.read_bytes()?.into();
+        }
+        Ok(Ok(question))
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -127,9 +157,11 @@ pub struct OfferedAttempt {
     pub letter: MessageId,
     pub attempts: u32,
     pub waits: u32,
+    #[serde(default)]
+    pub crashes: u8,
     /// The message in its stored form. It is empty if this only renews an offer.
     #[serde(with = "base64_text")]
-    pub stored: bytes::Bytes,
+    pub stored: Bytes,
 }
 
 /// See `RetryProgress`.
@@ -144,13 +176,19 @@ pub enum Attempted {
     Ended(AttemptEnding),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptEnding {
     pub error: String,
     pub trace: Option<String>,
     pub is_attempt: bool,
     /// `None` if the job is dead again.
     pub wait: Option<Duration>,
+    /// The wait is that of the job's key, and the job has not been sent.
+    #[serde(default)]
+    pub is_key_waiting: bool,
+    /// The workers that have been lost with the job so far.
+    #[serde(default)]
+    pub crashes: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

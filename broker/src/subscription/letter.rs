@@ -78,6 +78,11 @@ pub trait DeadLetterBox: Debug + Send + Sync + 'static {
         id: MessageId,
     ) -> BoxFuture<'a, Result<bool, String>>;
 
+    /// Returns false only if the subscriber is known to have no letter of any kind.
+    fn may_have_any<'a>(&'a self, _queue: &'a str, _subscriber: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(true))
+    }
+
     /// Durably removes the letters of these messages, and records why. Those that do not exist are left out.
     fn remove<'a>(
         &'a self,

@@ -9,8 +9,8 @@ use crate::failure::Failure;
 ///
 /// A cancelled job is skipped with the reason `cancelled`, and does not become a dead letter.
 ///
-/// With a job id, it cancels a scheduled, queued, running or retrying job, and prints its status. A running job is interrupted. The
-/// command is safe to repeat, and the exit code is 1 if the job cannot be cancelled, for example because it has succeeded. A scheduled job
+/// With job ids, it cancels each scheduled, queued, running or retrying job, and prints its status. A running job is interrupted. The
+/// command is safe to repeat, and the exit code is 1 if a job cannot be cancelled, for example because it has succeeded. A scheduled job
 /// needs the produce grant, a due one consume, and a dead one that is being retried admin.
 ///
 /// With --task or --key, it counts the matching jobs, asks for confirmation, and needs the admin grant. Running jobs may finish, but are

@@ -1,4 +1,4 @@
-//! What `cancel` and `retry` share: they change one job by its id, or the jobs of a task or key.
+//! What `cancel` and `retry` share: they change jobs by their ids, or the jobs of a task or key.
 
 use std::io::Write;
 
@@ -6,7 +6,7 @@ use clap::Args;
 use hqueue::{Admin, JobState, JobStatus};
 use hqueue_json::{ChangedJobs, JobSelector};
 use hqueue_protocol::JobId;
-use hqueue_protocol::generated::TChangedJobs;
+use hqueue_protocol::generated::{TChangedJobs, TJobChange};
 use hqueue_protocol::rpc::{
     CancelJob, CancelJobArgs, CancelJobs, CancelJobsArgs, RetryJob, RetryJobArgs, RetryJobs, RetryJobsArgs,
 };
@@ -17,7 +17,7 @@ use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
-use crate::stderr::{say, warn};
+use crate::stderr::{note, say, warn};
 use crate::stdout::stdout;
 use crate::{progress, values};
 
@@ -69,16 +69,16 @@ impl Verb {
 pub(super) struct JobChange {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// The id that an SDK or the HTTP API returned, or that `jobs --state` lists.
+    /// The ids that an SDK or the HTTP API returned, or that `jobs --state` lists.
     #[arg(value_name = "JOB_ID", required_unless_present_any = ["topic", "key"], conflicts_with_all = ["topic", "key"])]
-    job: Option<JobId>,
+    jobs: Vec<JobId>,
     #[command(flatten)]
     selector: SelectorFlags,
-    /// The subscriber whose jobs are changed, such as a webhook.
-    #[arg(long, value_name = "NAME", default_value = "tasks", value_parser = values::subscriber)]
-    subscriber: String,
+    /// The subscriber whose jobs are changed, such as a webhook. The default is tasks, or celery if the queue has only that.
+    #[arg(long, value_name = "NAME", value_parser = values::subscriber)]
+    subscriber: Option<String>,
     /// Count the jobs that --task and --key select, and change nothing.
-    #[arg(long, conflicts_with = "job")]
+    #[arg(long, conflicts_with = "jobs")]
     dry_run: bool,
     #[command(flatten)]
     confirm: Confirm,
@@ -89,57 +89,81 @@ pub(super) struct JobChange {
 impl JobChange {
     pub(super) async fn run(self, verb: Verb) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        match &self.job {
-            Some(job) => self.change_one(&admin, verb, job).await,
-            None => self.change_selected(&admin, verb).await,
+        if self.jobs.is_empty() {
+            return self.change_selected(&admin, verb).await;
         }
+        let mut unchanged = Vec::new();
+        let mut printed = Ok(());
+        for job in &self.jobs {
+            let change = self.change_one(&admin, verb, job).await?;
+            if change.applied != Some(true) {
+                let state = change.status.clone().map(JobStatus::from).unwrap_or_default().state;
+                unchanged.push(format!("job {job} was not {}: {}", verb.past(), verb.obstacle(state)));
+            }
+            // A closed output counts as success, so it must neither end the work nor hide that a job is unchanged.
+            printed = printed.and_then(|()| self.print(change));
+        }
+        if unchanged.is_empty() { printed } else { Err(Failure::failed(unchanged.join("; "))) }
     }
 
-    async fn change_one(&self, admin: &Admin, verb: Verb, job: &JobId) -> Result<(), Failure> {
+    /// With an empty name, the broker chooses the subscriber of the queue's workers.
+    fn subscriber(&self) -> Vec<u8> {
+        self.subscriber.clone().unwrap_or_default().into()
+    }
+
+    async fn change_one(&self, admin: &Admin, verb: Verb, job: &JobId) -> Result<TJobChange, Failure> {
         let queue_name = self.queue.clone().into();
-        let subscriber = self.subscriber.clone().into();
+        let subscriber = self.subscriber();
         let job_id = job.to_string();
-        let change = match verb {
+        Ok(match verb {
             Verb::Cancel => admin.call::<CancelJob>(&CancelJobArgs { queue_name, job_id, subscriber }).await?,
             Verb::Retry => admin.call::<RetryJob>(&RetryJobArgs { queue_name, job_id, subscriber }).await?,
-        };
-        let is_applied = change.applied == Some(true);
-        let status = change.status.clone().map(JobStatus::from).unwrap_or_default();
-        let state = status.state;
-        let printed = if self.connection.is_json() {
-            print_json(&hqueue_json::JobChange::from(change))
-        } else {
-            write_status(&mut stdout(), status).map_err(Failure::from)
-        };
-        // A closed output counts as success, so it must not hide that the job is unchanged.
-        if is_applied {
-            printed
-        } else {
-            Err(Failure::failed(format!("job {job} was not {}: {}", verb.past(), verb.obstacle(state))))
+        })
+    }
+
+    fn print(&self, change: TJobChange) -> Result<(), Failure> {
+        if self.connection.is_json() {
+            return print_json(&hqueue_json::JobChange::from(change));
         }
+        Ok(write_status(&mut stdout(), change.status.map(JobStatus::from).unwrap_or_default())?)
     }
 
     async fn change_selected(&self, admin: &Admin, verb: Verb) -> Result<(), Failure> {
-        let Self { queue, subscriber, .. } = self;
+        let queue = &self.queue;
+        let subscriber = self.subscriber.as_ref().map(|name| format!(" for subscriber {name}")).unwrap_or_default();
         let selector = self.selector.read();
         // Jobs keep running while they are counted, so --yes changes them at once.
         let asks = !self.dry_run && !self.confirm.is_given();
         let mut total = self.sweep(admin, verb, self.dry_run || asks).await?;
         if asks && (total.jobs > 0 || !total.is_exact) {
             let what = total.describe(&selector);
-            self.confirm.ask(&format!("{} {what} in queue {queue} for subscriber {subscriber}", verb.present()))?;
+            self.confirm.ask(&format!("{} {what} in queue {queue}{subscriber}", verb.present()))?;
             total = self.sweep(admin, verb, false).await?;
         }
         if let Some(count) = total.left_out {
             let jobs = counted(count, true, "dead job");
-            warn(format!("left out {jobs} of an earlier subscriber {subscriber}, which the present one's match excludes"));
+            warn(format!("left out {jobs} of an earlier subscriber of this name, which the present one's match excludes"));
         }
         if self.connection.is_json() {
-            print_json(&ChangedJobs::from(TChangedJobs::new(total.jobs, total.is_exact, None, total.set_aside, total.left_out)))?;
+            let Total { jobs, is_exact, set_aside, left_out, kept_schedules, kept_delayed } = total;
+            let changed = TChangedJobs::new(jobs, is_exact, None, set_aside, left_out, kept_schedules, kept_delayed);
+            return print_json(&ChangedJobs::from(changed));
         } else if self.dry_run {
             writeln!(stdout(), "would {} {}", verb.infinitive(), total.describe(&selector))?;
         } else {
             say(format_args!("{} {}", verb.past(), total.describe(&selector)));
+        }
+        if let Some(count) = total.kept_schedules {
+            note(format_args!(
+                "this keeps {}: cancel a schedule with `delayed cancel --name`",
+                counted(count, true, "matching schedule")
+            ));
+        }
+        if let Some(count) = total.kept_delayed {
+            let kept = counted(count, true, "matching delayed job");
+            note(format_args!(
+                "this keeps {kept}, shared with other jobs or subscribers: see `delayed list` and `delayed cancel`"
+            ));
         }
         Ok(())
     }
@@ -147,7 +171,7 @@ impl JobChange {
     /// Changes or counts the selected jobs, in as many requests as that takes.
     async fn sweep(&self, admin: &Admin, verb: Verb, dry_run: bool) -> Result<Total, Failure> {
         let bar = progress::messages(None, if dry_run { "found" } else { verb.past() });
-        let mut total = Total { jobs: 0, is_exact: true, set_aside: None, left_out: None };
+        let mut total = Total::new();
         let mut next = Some(String::new());
         while let Some(cursor) = next {
             let step = self.request(admin, verb, cursor, dry_run).await;
@@ -166,7 +190,7 @@ impl JobChange {
 
     async fn request(&self, admin: &Admin, verb: Verb, cursor: String, dry_run: bool) -> Result<TChangedJobs, Failure> {
         let queue_name = self.queue.clone().into();
-        let subscriber = self.subscriber.clone().into();
+        let subscriber = self.subscriber();
         let selector = (&self.selector.read()).into();
         let step = match verb {
             Verb::Cancel => {
@@ -188,17 +212,27 @@ struct Total {
     is_exact: bool,
     set_aside: Option<i64>,
     left_out: Option<i64>,
+    kept_schedules: Option<i64>,
+    kept_delayed: Option<i64>,
 }
 
 impl Total {
+    const fn new() -> Self {
+        Self { jobs: 0, is_exact: true, set_aside: None, left_out: None, kept_schedules: None, kept_delayed: None }
+    }
+
     fn add(&mut self, step: &TChangedJobs) {
         self.jobs += step.jobs.unwrap_or_default();
         self.is_exact &= step.exact == Some(true);
-        if let Some(count) = step.set_aside {
-            *self.set_aside.get_or_insert(0) += count;
-        }
-        if let Some(count) = step.left_out {
-            *self.left_out.get_or_insert(0) += count;
+        for (sum, count) in [
+            (&mut self.set_aside, step.set_aside),
+            (&mut self.left_out, step.left_out),
+            (&mut self.kept_schedules, step.kept_schedules),
+            (&mut self.kept_delayed, step.kept_delayed),
+        ] {
+            if let Some(count) = count {
+                *sum.get_or_insert(0) += count;
+            }
         }
     }
 
@@ -214,9 +248,9 @@ mod tests {
 
     #[test]
     fn one_lower_bound_makes_the_total_a_lower_bound() {
-        let mut total = Total { jobs: 0, is_exact: true, set_aside: None, left_out: None };
-        total.add(&TChangedJobs::new(3, false, None, 1, None));
-        total.add(&TChangedJobs::new(4, true, None, 2, None));
+        let mut total = Total::new();
+        total.add(&TChangedJobs::new(3, false, None, 1, None, None, None));
+        total.add(&TChangedJobs::new(4, true, None, 2, None, None, None));
         let described = total.describe(&JobSelector::new(Some("mail".into()), None));
         assert_eq!(described, "at least 7 jobs of topic mail (including 3 that an operator had set aside on purpose)");
     }

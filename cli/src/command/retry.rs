@@ -10,8 +10,8 @@ use crate::failure::Failure;
 /// The broker stores the request, so no worker has to be running. A job keeps its id, and a dead one gets new attempts. It needs the admin
 /// grant.
 ///
-/// With a job id, it retries a dead, retrying or scheduled job, and prints its status. A queued or running job is left as it is. The exit
-/// code is 1 if the job cannot be retried, for example because it has succeeded.
+/// With job ids, it retries each dead, retrying or scheduled job, and prints its status. A queued or running job is left as it is. The exit
+/// code is 1 if a job cannot be retried, for example because it has succeeded.
 ///
 /// With --task or --key, it counts the matching jobs and asks for confirmation. Scheduled jobs keep their times.
 #[derive(Args, Debug)]

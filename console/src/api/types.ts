@@ -1267,6 +1267,16 @@ export interface components {
             jobs: number;
             /**
              * Format: int64
+             * @description Present if a cancel has kept matching delayed jobs, because their put has other messages too or other subscribers get them.
+             */
+            kept_delayed?: number | null;
+            /**
+             * Format: int64
+             * @description Present if a cancel has kept matching schedules.
+             */
+            kept_schedules?: number | null;
+            /**
+             * Format: int64
              * @description Present if dead jobs were not retried, because they belong to an earlier subscriber of this name and the present `match` excludes them.
              */
             left_out?: number | null;

@@ -7853,16 +7853,22 @@ pub struct TChangedJobs {
   pub set_aside: Option<i64>,
   /// From retryJobs: dead jobs that were not retried, because they belong to an earlier subscriber of this name and the present match excludes them.
   pub left_out: Option<i64>,
+  /// From cancelJobs: matching schedules, which are kept.
+  pub kept_schedules: Option<i64>,
+  /// From cancelJobs: matching delayed jobs that are kept, because their put has other messages too or other subscribers get them.
+  pub kept_delayed: Option<i64>,
 }
 
 impl TChangedJobs {
-  pub fn new<F1, F2, F3, F4, F5>(jobs: F1, exact: F2, cursor: F3, set_aside: F4, left_out: F5) -> TChangedJobs where F1: Into<Option<i64>>, F2: Into<Option<bool>>, F3: Into<Option<String>>, F4: Into<Option<i64>>, F5: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(jobs: F1, exact: F2, cursor: F3, set_aside: F4, left_out: F5, kept_schedules: F6, kept_delayed: F7) -> TChangedJobs where F1: Into<Option<i64>>, F2: Into<Option<bool>>, F3: Into<Option<String>>, F4: Into<Option<i64>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>> {
     TChangedJobs {
       jobs: jobs.into(),
       exact: exact.into(),
       cursor: cursor.into(),
       set_aside: set_aside.into(),
       left_out: left_out.into(),
+      kept_schedules: kept_schedules.into(),
+      kept_delayed: kept_delayed.into(),
     }
   }
 }
@@ -7875,6 +7881,8 @@ impl TSerializable for TChangedJobs {
     let mut f_3: Option<String> = None;
     let mut f_4: Option<i64> = None;
     let mut f_5: Option<i64> = None;
+    let mut f_6: Option<i64> = None;
+    let mut f_7: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -7902,6 +7910,14 @@ impl TSerializable for TChangedJobs {
           let val = i_prot.read_i64()?;
           f_5 = Some(val);
         },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_i64()?;
+          f_7 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -7915,6 +7931,8 @@ impl TSerializable for TChangedJobs {
       cursor: f_3,
       set_aside: f_4,
       left_out: f_5,
+      kept_schedules: f_6,
+      kept_delayed: f_7,
     };
     Ok(ret)
   }
@@ -7946,6 +7964,16 @@ impl TSerializable for TChangedJobs {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.kept_schedules {
+      o_prot.write_field_begin(&TFieldIdentifier::new("keptSchedules", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.kept_delayed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("keptDelayed", TType::I64, 7))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7959,6 +7987,8 @@ impl Default for TChangedJobs {
       cursor: Some("".to_owned()),
       set_aside: Some(0),
       left_out: Some(0),
+      kept_schedules: Some(0),
+      kept_delayed: Some(0),
     }
   }
 }

@@ -52,7 +52,7 @@ samples! {
     TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10, b"mail".to_vec(), None);
     TJobStatus = TJobStatus { attempts: Some(2), ..Default::default() };
     TJobChange = TJobChange::new(true, TJobStatus::sample());
-    TChangedJobs = TChangedJobs::new(3, true, "h".to_owned(), 1, 2);
+    TChangedJobs = TChangedJobs::new(3, true, "h".to_owned(), 1, 2, 4, 5);
     TListedJob = TListedJob::new(TJobStatus::sample(), b"mail".to_vec(), Vec::new(), vec![0, 255], 7);
     TJobPage = TJobPage::new(vec![TListedJob::sample()], "h".to_owned(), vec!["down".to_owned()]);
     TJobs = TJobs::new(vec![TJob::default()], Vec::new(), true, false, vec!["down".to_owned()], Vec::new(), false, 7, true);

@@ -415,6 +415,8 @@ export const CHANGED_JOBS_EXACT = 2;
 export const CHANGED_JOBS_CURSOR = 3;
 export const CHANGED_JOBS_SET_ASIDE = 4;
 export const CHANGED_JOBS_LEFT_OUT = 5;
+export const CHANGED_JOBS_KEPT_SCHEDULES = 6;
+export const CHANGED_JOBS_KEPT_DELAYED = 7;
 
 // TListedJob
 export const LISTED_JOB_STATUS = 1;

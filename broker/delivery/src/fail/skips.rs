@@ -6,8 +6,9 @@
 //! Their turn may be far off, so the caller also looks for them in the log and [sweeps](sweep) them out of their lanes. A job that a
 //! sweep misses or leaves is still never sent.
 //!
-//! A cancelled job ends at once if it can. One that is in a call, or behind a dead letter, is condemned like a skipped one. The caller
-//! then finds it cancelled when it is about to store the letter.
+//! A cancelled job ends at once if it can. One that is behind another job or a dead letter is condemned like a skipped one, and the caller
+//! finds it cancelled when it is about to store the letter. A selection leaves a job in a call alone, so that its success counts even
+//! after a restart.
 
 use std::collections::BTreeSet;
 
@@ -43,6 +44,8 @@ pub struct Swept {
     pub left: Vec<MessageId>,
     /// Some of them wait for a scan of [`Rows::Needed`](crate::Rows::Needed). Otherwise they wait for a write.
     pub needs_scan: bool,
+    /// The cancelled jobs that may finish their calls. They need another sweep afterwards.
+    pub running: Vec<MessageId>,
 }
 
 /// Condemns the skipped ones among these ascending messages.
@@ -60,6 +63,9 @@ pub fn sweep(lanes: &mut Lanes, calls: &mut Calls, messages: &[StoredMessage<'_>
         }
         let Some(lane) = lanes.get(id) else { continue };
         if at < lane.dead_to() {
+            continue;
+        } else if is_cancelled && lane.flight > Some(at) && !lanes.skips().cancelled_ids().contains(&message.id) {
+            swept.running.push(message.id);
             continue;
         } else if waiting.contains(&id) {
             swept.left.push(message.id);

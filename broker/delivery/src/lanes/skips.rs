@@ -109,10 +109,16 @@ impl Skips {
         });
     }
 
-    pub fn forget_selections(&mut self) {
+    /// Call this when finished jobs are going to be delivered again. A selection does not say which of its jobs had ended before the
+    /// cancel, so it would cancel those too, and remove their dead letters.
+    pub fn end_selected_cancels(&mut self) {
+        self.shrink(|sets| sets.cancelled = Selections::default());
+    }
+
+    pub fn forget_selections(&mut self, skips: &[Selection], cancels: &[Selection]) {
         self.shrink(|sets| {
-            sets.skipped = Selections::default();
-            sets.cancelled = Selections::default();
+            sets.skipped.forget(skips);
+            sets.cancelled.forget(cancels);
         });
     }
 

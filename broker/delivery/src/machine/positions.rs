@@ -61,6 +61,8 @@ impl Delivery {
         self.account = account;
         if to.id <= self.floor.checkpoint().id {
             self.lanes.skips_mut().end_at(to.id);
+        } else if !self.phase.uses_record() || to.id < self.details().passed() {
+            self.lanes.skips_mut().end_selected_cancels();
         }
         self.restart(to);
     }

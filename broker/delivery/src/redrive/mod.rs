@@ -200,6 +200,7 @@ impl Redrives {
             request.is_redelivery = true;
             request.is_retry = retry.is_some();
             request.attempts = retry.map_or(request.attempts, |retry| retry.attempts);
+            request.suspicion.losses = request.suspicion.losses.max(retry.map_or(0, |retry| retry.crashes));
             request.share.is_redrive = true;
             call.is_redelivery = true;
         }

@@ -4,22 +4,25 @@
 //! redrive in three ways: it is alone in its call, its result says whether and when the next attempt is due, and a topic that cannot be
 //! sent is no failure.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
 use super::results::{LEASE, MAX_OFFERS, Unaccepted};
-use super::{MAX_BYTES, Redrives};
-use crate::call::{CallId, Reply};
+use super::{MAX_BYTES, Redrives, untried};
+use crate::call::{CallId, REPEATED_LOSSES, Reply};
 use crate::fail::AttemptLimit;
 use crate::ids::ordinal;
-use crate::lanes::{Calls, Lane};
+use crate::lanes::{Calls, Lane, LaneId, Lanes};
 use crate::read::Intake;
 use crate::tasks::TaskPolicy;
 
 /// No success ends the wait of a job whose endpoint was busy or in trouble, so it asks again at least this often.
 const MAX_UNCOUNTED_WAIT: Duration = Duration::from_secs(60);
+/// An offer waits no longer than this for a deferred key. Making it again would take about as long.
+const MAX_KEY_WAIT: Duration = Duration::from_secs(1);
 
 /// Identifies one attempt of a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +33,8 @@ pub struct Retry {
     pub attempts: u32,
     /// How often an offer of this letter has ended in a wait, without an attempt.
     pub waits: u32,
+    /// How often a worker was lost while it ran the job, up to [`REPEATED_LOSSES`]. Further losses count as attempts.
+    pub crashes: u8,
 }
 
 #[derive(Clone, Debug)]
@@ -49,11 +54,14 @@ pub enum RetryProgress {
     Accepted,
     /// Its topic, or any message, cannot be sent at the moment.
     Untried,
+    /// The offer was dropped, because a later job of its key has been deferred for this long.
+    KeyWaits(Duration),
     /// It was not accepted. Without a `wait`, the job is dead again.
     Ended {
         error: String,
         is_attempt: bool,
         wait: Option<Duration>,
+        crashes: u8,
     },
 }
 
@@ -63,11 +71,12 @@ pub(super) struct Attempt {
     pub(super) is_unserved: bool,
     has_failed: bool,
     wait: Option<Duration>,
+    crashes: u8,
 }
 
 impl Retry {
-    pub const fn new(letter: MessageId, attempts: u32, waits: u32) -> Self {
-        Self { letter, attempts, waits }
+    pub const fn new(letter: MessageId, attempts: u32, waits: u32, crashes: u8) -> Self {
+        Self { letter, attempts, waits, crashes }
     }
 }
 
@@ -98,7 +107,25 @@ impl Redrives {
             }
             if let Some(offer) = self.offers.get_mut(&at).filter(|offer| offer.is_letter) {
                 offer.until = until;
-                offer.attempt = Some(Attempt { retry: *retry, is_unserved: false, has_failed: false, wait: None });
+                offer.attempt =
+                    Some(Attempt { retry: *retry, is_unserved: false, has_failed: false, wait: None, crashes: retry.crashes });
+            }
+        }
+        self.drop_behind_deferrals(ordinary.lanes);
+    }
+
+    /// A key can be deferred for hours, during which its offers would take the room of other keys'.
+    fn drop_behind_deferrals(&mut self, ordinary: &Lanes) {
+        let now = self.lanes.rules().now;
+        let wait_of = |name: &LaneId| {
+            let lane = ordinary.get(*name).filter(|lane| lane.is_postponed(now))?;
+            Some((*name, lane.setback.as_ref()?.wait?.until - now))
+        };
+        let waits: BTreeMap<_, _> = self.shared.iter().filter_map(wait_of).filter(|(_, wait)| *wait > MAX_KEY_WAIT).collect();
+        for mut offer in self.withdraw(|offer| offer.attempt.is_some() && waits.contains_key(&offer.lane)) {
+            if let Some(attempt) = &mut offer.attempt {
+                attempt.wait = waits.get(&offer.lane).copied();
+                self.add_result(&offer, untried("its key is deferred"));
             }
         }
     }
@@ -138,6 +165,11 @@ impl Redrives {
                 attempt.wait = (!limit.is_last(number)).then(|| self.retry.delay_of(task, number).max(asked));
             }
             Reply::Rejected => attempt.has_failed = true,
+            // The offer is dropped while the task has no worker, so only the letter can keep the count.
+            Reply::Lost => {
+                attempt.crashes = attempt.crashes.saturating_add(1).min(REPEATED_LOSSES);
+                attempt.wait = Some(Duration::ZERO);
+            }
             Reply::Deferred(wait) => attempt.wait = Some(wait),
             Reply::Busy { .. } | Reply::Failed(_) => {
                 attempt.wait = Some(self.retry.delay(attempt.retry.waits.saturating_add(1)).min(MAX_UNCOUNTED_WAIT));
@@ -152,17 +184,22 @@ impl Redrives {
         let attempt = self.results.attempt_of(id).filter(|attempt| attempt.retry == retry);
         match (self.results.get(id), attempt) {
             (Some(Ok(())), _) => RetryProgress::Accepted,
-            (Some(Err(Unaccepted::Untried(_))), Some(_)) => RetryProgress::Untried,
-            (Some(Err(Unaccepted::Failed(error))), Some(attempt)) => {
-                RetryProgress::Ended { error: error.clone(), is_attempt: attempt.has_failed, wait: attempt.wait }
+            (Some(Err(Unaccepted::Untried(_))), Some(attempt)) => {
+                attempt.wait.map_or(RetryProgress::Untried, RetryProgress::KeyWaits)
             }
+            (Some(Err(Unaccepted::Failed(error))), Some(attempt)) => RetryProgress::Ended {
+                error: error.clone(),
+                is_attempt: attempt.has_failed,
+                wait: attempt.wait,
+                crashes: attempt.crashes,
+            },
             _ if self.is_in_call(id) => RetryProgress::Running,
             _ if self.has(ordinal(id)) => RetryProgress::Queued,
             _ => RetryProgress::Absent,
         }
     }
 
-    fn is_in_call(&self, id: MessageId) -> bool {
+    pub fn is_in_call(&self, id: MessageId) -> bool {
         let lane = self.offers.get(&ordinal(id)).and_then(|offer| self.lanes.get(offer.lane));
         lane.is_some_and(|lane| lane.flight > Some(ordinal(id)))
     }

@@ -417,6 +417,11 @@ impl<'a> Details<'a> {
         self.redrives.is_some_and(|redrives| redrives.has_letter(ordinal(id)))
     }
 
+    /// Whether an offered message is in a call.
+    pub fn is_redriving(&self, id: MessageId) -> bool {
+        self.redrives.is_some_and(|redrives| redrives.is_in_call(id))
+    }
+
     pub fn is_offered_as_retry(&self, id: MessageId) -> bool {
         self.redrives.is_some_and(|redrives| redrives.has_retry(id))
     }

@@ -21,8 +21,8 @@ use crate::api::context::Context;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
 use crate::delayed::Listed;
-use crate::peer::calls::{CancelOwnedPuts, DelayedSearch, SearchDelayed};
-use crate::peer::{Access, JsonArgs, ask, not_owner};
+use crate::peer::calls::{CancelOwnedPuts, DelayedSearch, ReadNextSequences, SearchDelayed, Sequences};
+use crate::peer::{Access, JsonArgs, ask, ask_all, not_owner};
 use crate::refusal::Refusal;
 use crate::wire::{to_i32, to_i64};
 
@@ -95,7 +95,7 @@ impl DelayedJobs {
     }
 
     /// Counts the selected messages, other than schedules, and returns whether that is all of them. An error only ends the search.
-    pub(super) async fn count(&self, context: RequestContext, queue: &Queue, selector: JobSelector) -> (i64, bool) {
+    pub async fn count(&self, context: RequestContext, queue: &Queue, selector: JobSelector) -> (i64, bool) {
         let mut search = Search::new(context, queue, selector, String::new());
         let mut count = 0;
         while search.continues() {
@@ -108,6 +108,16 @@ impl DelayedJobs {
     }
 
     pub async fn cancel(&self, context: RequestContext, args: rpc::CancelDelayedJobsArgs) -> Result<TCancelledJobs, Refusal> {
+        self.cancel_before(context, args, &Sequences::new()).await
+    }
+
+    /// Like [`cancel`](Self::cancel), and leaves out the puts from these [`next_sequences`](Self::next_sequences) on.
+    pub async fn cancel_before(
+        &self,
+        context: RequestContext,
+        args: rpc::CancelDelayedJobsArgs,
+        later_puts: &Sequences,
+    ) -> Result<TCancelledJobs, Refusal> {
         let selector = read_selector(args.selector)?;
         // A script with an unset variable would otherwise delete most delayed jobs, and they cannot be brought back.
         if selector.only_key().is_some_and(<[u8]>::is_empty) {
@@ -120,7 +130,7 @@ impl DelayedJobs {
         let mut mixed: i64 = 0;
         while search.continues() {
             let mut selected = Vec::new();
-            for put in self.next_round(&queue, &mut search).await? {
+            for put in self.next_round(&queue, &mut search).await?.into_iter().filter(|put| !is_among(put, later_puts)) {
                 if is_schedule(&put) {
                     schedules += 1;
                 } else if put.matching == put.messages {
@@ -139,6 +149,23 @@ impl DelayedJobs {
             tracing::info!(queue = %queue.name, messages, "delayed messages cancelled by command");
         }
         Ok(TCancelledJobs::new(messages, schedules, mixed, search.into_cursor()))
+    }
+
+    /// Where the puts begin that are made from now on. The partitions of a broker that does not answer are missing.
+    pub async fn next_sequences(&self, context: RequestContext, queue: &Queue) -> Result<Sequences, Refusal> {
+        let question = ReadNextSequences { queue: queue.name.to_string() };
+        let (local, (remote, _)) =
+            tokio::join!(self.next_sequences_local(context, question.clone()), ask_all(&self.broker.router, question));
+        Ok(remote.into_iter().flatten().chain(local?).collect())
+    }
+
+    pub async fn next_sequences_local(&self, _: RequestContext, question: ReadNextSequences) -> Result<Sequences, Refusal> {
+        let queue = &*self.broker.registry.find(question.queue.as_bytes()).await?;
+        let owned: Vec<i16> = (0..queue.partitions()).filter(|partition| queue.owns(*partition)).collect();
+        let read = |partition| async move { Ok((partition, queue.delayed.next_sequence(partition).await?)) };
+        let sequences: Vec<Result<_, Refusal>> =
+            stream::iter(owned).map(read).buffer_unordered(CONCURRENT_REQUESTS).collect().await;
+        sequences.into_iter().collect()
     }
 
     /// Returns the next matches in handle order. A round ends where the first broker has stopped, so no put is returned twice.
@@ -202,6 +229,11 @@ impl DelayedJobs {
         let _owner = queue.ownership.enter(part.partition).ok_or_else(|| not_owner(&queue, part.partition))?;
         queue.delayed.cancel_many(handles).await
     }
+}
+
+fn is_among(put: &TDelayedPut, later_puts: &Sequences) -> bool {
+    let handle = put.handle.as_deref().and_then(|handle| handle.parse::<Handle>().ok());
+    handle.is_some_and(|handle| later_puts.get(&handle.partition()).is_some_and(|first| handle.sequence() >= *first))
 }
 
 fn matching(put: &TDelayedPut) -> i64 {

@@ -19,7 +19,7 @@ use crate::memory::{Budget, Tenant, cost};
 use crate::partition::{Found, look_up};
 use crate::peer::Access;
 use crate::peer::calls::{FindFormerLetters, FormerLetter, RemoveAccepted};
-use crate::peer::job_calls::{Attempted, ChangeLetters, ChangedLetters, OfferRetries};
+use crate::peer::job_calls::{ChangeLetters, ChangedLetters, OfferRetries};
 use crate::refusal::Refusal;
 use crate::subscription::{Commands, Unaccepted, Unskippable};
 use crate::wire::{read_id, wire_id};
@@ -177,7 +177,8 @@ impl MessageAdmin {
             Location::Absent => 0,
             Location::Local(letters) => {
                 let own = self.dead_letters.own_letters(&letters, &args.subscriber).await?;
-                Selection::new(&letters, own, &subscriber, &args.ids, None)?.remove().await?
+                let confirmation = dead_letters::Confirmation::new(&self.broker.router, &queue, &subscriber);
+                Selection::new(&letters, own, &subscriber, &args.ids, None)?.remove(confirmation).await?
             }
             Location::Remote(owner) => return Ok(owner.call::<rpc::DropDeadLetters>(&args).await?),
         };
@@ -249,9 +250,9 @@ impl MessageAdmin {
         self.broker.change_letters(context.origin, question).await
     }
 
-    pub async fn offer_retries(&self, _: RequestContext, question: OfferRetries) -> Result<Vec<Attempted>, Refusal> {
+    pub async fn offer_retries(&self, _: RequestContext, question: OfferRetries) -> Result<String, Refusal> {
         let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
-        dead_letters::offer_retries_local(&queue, question).await
+        serde_json::to_string(&dead_letters::offer_retries_local(&queue, question).await?).map_err(Refusal::failed)
     }
 
     pub async fn offer_letters(&self, _: RequestContext, args: rpc::OfferLettersArgs) -> Result<TOffered, Refusal> {

@@ -20,7 +20,7 @@ use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
 use crate::peer::ask;
-use crate::peer::calls::{Affected, CommandJobs, InterruptOwnedKey, JobCommand, ResumeOwnedKey, SkipOwnedKey};
+use crate::peer::calls::{Affected, CommandJobs, InterruptOwnedKey, JobCommand, ResumeOwnedKey, Sequences, SkipOwnedKey};
 use crate::refusal::Refusal;
 use crate::subscription::{Commands, Selected, SkippedKey};
 use crate::wire::to_i64;
@@ -88,9 +88,10 @@ impl SelectedJobs {
         subscriber: &str,
         selector: JobSelector,
         command: JobCommand,
+        later_puts: Sequences,
     ) -> Result<Affected, Refusal> {
         let plan = self.plan(queue, subscriber.as_bytes(), selector, command).await?;
-        self.run(queue, CommandJobs { is_whole_key: false, ..plan }).await
+        self.run(queue, CommandJobs { is_whole_key: false, later_puts, ..plan }).await
     }
 
     pub async fn command_local(&self, _: RequestContext, jobs: CommandJobs) -> Result<Affected, Refusal> {
@@ -100,7 +101,15 @@ impl SelectedJobs {
     pub async fn skip_key_local(&self, _: RequestContext, SkipOwnedKey(part): SkipOwnedKey) -> Result<(u64, u64), Refusal> {
         let InterruptOwnedKey { queue, subscriber, key, is_dry_run, partitions } = part;
         let command = skip_or_count(is_dry_run);
-        let jobs = CommandJobs { queue, subscriber, selector: of_key(&key), command, partitions, is_whole_key: true };
+        let jobs = CommandJobs {
+            queue,
+            subscriber,
+            selector: of_key(&key),
+            command,
+            partitions,
+            is_whole_key: true,
+            later_puts: Sequences::new(),
+        };
         let skipped = self.run_local(jobs).await?;
         Ok((skipped.count, skipped.remaining))
     }
@@ -108,7 +117,15 @@ impl SelectedJobs {
     pub async fn resume_key_local(&self, _: RequestContext, part: ResumeOwnedKey) -> Result<u64, Refusal> {
         let ResumeOwnedKey { queue, subscriber, key, partitions } = part;
         let command = JobCommand::Resume;
-        let jobs = CommandJobs { queue, subscriber, selector: of_key(&key), command, partitions, is_whole_key: true };
+        let jobs = CommandJobs {
+            queue,
+            subscriber,
+            selector: of_key(&key),
+            command,
+            partitions,
+            is_whole_key: true,
+            later_puts: Sequences::new(),
+        };
         Ok(self.run_local(jobs).await?.count)
     }
 
@@ -123,7 +140,15 @@ impl SelectedJobs {
         let record = self.records.require(queue, &subscriber).await?;
         let is_whole_key = selector.only_key().is_some() && record.options.ordering == Ordering::Key;
         let partitions = queue.partitions_or_all(&record.partitions);
-        Ok(CommandJobs { queue: queue.name.to_string(), subscriber, selector, command, partitions, is_whole_key })
+        Ok(CommandJobs {
+            queue: queue.name.to_string(),
+            subscriber,
+            selector,
+            command,
+            partitions,
+            is_whole_key,
+            later_puts: Sequences::new(),
+        })
     }
 
     /// Nothing changes if a partition is known to be offline.
@@ -189,7 +214,10 @@ impl SelectedJobs {
             }
             return Ok(Affected { count: messages, remaining, is_lower_bound: false });
         }
-        let selected = Selected::new(&worker, selector.topic.as_deref(), selector.key.as_deref());
+        let mut selected = Selected::new(&worker, selector.topic.as_deref(), selector.key.as_deref());
+        if *command == JobCommand::CancelAgain {
+            selected = selected.only_released(part.later_puts.get(&place.partition).copied().unwrap_or(u64::MAX));
+        }
         let counted = match command {
             JobCommand::Skip => {
                 let skipped = selected.skip().await.map_err(|why| place.unskippable(why))?;

@@ -13,18 +13,19 @@ use hqueue_security::Action;
 use hqueue_storage::delayed::{Cancellation, Handle};
 use tokio::time::sleep;
 
-use super::{missing_subscriber, subscriber_name};
+use super::{choose_subscriber, missing_subscriber};
 use crate::api::RequestContext;
 use crate::api::admin::job_status::JobStatuses;
 use crate::api::admin::place::{PEER_TIMEOUT, Place, wrong_state};
 use crate::api::context::Context;
+use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
 use crate::explain::{JobOutcome, JobState, LetterState};
 use crate::partition::{Found, look_up};
 use crate::peer::job_calls::{ChangeLetters, ChangeOwnedJob, ChangedJob, Denials, LetterChange, Verb};
 use crate::peer::{Access, Origin, ask, not_owner};
 use crate::refusal::Refusal;
-use crate::subscription::{Cancelled, Commands, TASK_SUBSCRIBER, Uncancelled};
+use crate::subscription::{Cancelled, Commands, Uncancelled, WORKER_SUBSCRIBERS};
 
 /// The waits before the command starts over. A job passes through three places at most, and a release takes a few syncs.
 const WAITS: [Duration; 4] = [Duration::ZERO, Duration::ZERO, Duration::from_millis(100), Duration::from_millis(400)];
@@ -32,6 +33,7 @@ const WAITS: [Duration; 4] = [Duration::ZERO, Duration::ZERO, Duration::from_mil
 #[derive(Debug)]
 pub struct JobChanges {
     broker: Arc<Context>,
+    records: Arc<SubscriberRecords>,
     statuses: Arc<JobStatuses>,
 }
 
@@ -54,8 +56,8 @@ struct Change<'a> {
 }
 
 impl JobChanges {
-    pub const fn new(broker: Arc<Context>, statuses: Arc<JobStatuses>) -> Self {
-        Self { broker, statuses }
+    pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, statuses: Arc<JobStatuses>) -> Self {
+        Self { broker, records, statuses }
     }
 
     pub async fn cancel(&self, context: RequestContext, args: rpc::CancelJobArgs) -> Result<TJobChange, Refusal> {
@@ -74,8 +76,8 @@ impl JobChanges {
         job_id: String,
         verb: Verb,
     ) -> Result<TJobChange, Refusal> {
+        let subscriber = choose_subscriber(&self.records, &*self.broker.registry.find(queue).await?, subscriber).await?;
         let queue = String::from_utf8_lossy(queue).into_owned();
-        let subscriber = subscriber_name(subscriber);
         let access = &self.broker.access;
         let denial = |check: Result<(), Refusal>| check.err().map(|refusal| refusal.message);
         let denials = Denials {
@@ -120,6 +122,8 @@ impl JobChanges {
                 continue;
             } else if is_applied {
                 tracing::debug!(queue = question.queue, subscriber, job_id = %job, ?verb, "job changed by command");
+            } else if *verb == Verb::Cancel && id.is_some() {
+                change.store_end().await?;
             }
             return Ok(ChangedJob { is_applied, status: outcome.into_wire(job.to_string()) });
         }
@@ -164,7 +168,7 @@ impl Change<'_> {
         let _owner = queue.ownership.enter(partition).ok_or_else(|| not_owner(queue, partition))?;
         let Some(put) = queue.delayed.pending(handle).await? else { return Ok(Step::StartOver) };
         let job = self.job;
-        if subscriber != TASK_SUBSCRIBER {
+        if !WORKER_SUBSCRIBERS.contains(&subscriber) {
             return Err(wrong_state(format!(
                 "job {job} is scheduled for all subscribers, so it cannot be changed for {subscriber} alone: `delayed cancel` deletes it for all"
             )));
@@ -206,20 +210,34 @@ impl Change<'_> {
         if let Some(message) = message.as_ref().filter(|_| is_retried) {
             commands.prevent_letter(message).await.map_err(refusal)?;
         }
-        if (is_retried || is_left_over) && self.change_letter(id).await? == 0 {
-            return Ok(Step::StartOver);
-        }
         if is_retried || is_left_over || is_offered {
-            commands.interrupt_retry(id).await.map_err(refusal)?;
+            // A success removes the letter itself, so that its tombstone says how the job has ended.
+            if commands.interrupt_retry(id).await.map_err(refusal)? {
+                return Ok(Step::Changed);
+            } else if !is_offered && self.change_letter(id).await? == 0 {
+                return Ok(Step::StartOver);
+            }
+            commands.withdraw_retries(&[id]).await;
         } else if outcome.letter == LetterState::Dead && commands.has_redrive_of(id) {
             return Ok(Step::Done(false, outcome));
         }
         // After a replay, a job with a letter is in its lane too.
         let Some(message) = message else { return Ok(Step::Changed) };
         Ok(match commands.cancel_job(&message).await.map_err(refusal)? {
-            Cancelled::Certainly if !may_have_letter(&outcome) => Step::Done(true, outcome.into_cancelled()),
+            Cancelled::Certainly if !may_have_letter(&outcome) && !outcome.has_succeeded => {
+                Step::Done(true, outcome.into_cancelled())
+            }
             _ => Step::Changed,
         })
+    }
+
+    /// Precedes the answer that a cancel has come too late. Otherwise a crash could make the job unfinished again, and cancel it after all.
+    async fn store_end(&self) -> Result<(), Refusal> {
+        let Some(worker) = self.place.queue.worker(self.place.subscriber, self.place.partition) else { return Ok(()) };
+        if Commands(&worker).confirm().await {
+            return Ok(());
+        }
+        Err(Refusal::busy(format!("job {} has ended, but that is not stored yet: repeat the command", self.job)))
     }
 
     async fn retry(&self, outcome: JobOutcome, id: MessageId) -> Result<Step, Refusal> {

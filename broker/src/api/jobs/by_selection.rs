@@ -1,17 +1,18 @@
 //! `cancel` and `retry` of the jobs of a task or key.
 //!
 //! The partitions do their part in the first call. The delayed puts and the letters have to be searched, which a cursor continues.
+//! A cancel spares the jobs that are enqueued after its first call, so its cursor says where the later delayed puts begin.
 
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hqueue_json::JobSelector;
-use hqueue_protocol::generated::{TChangedJobs, TJobSelector};
+use hqueue_protocol::generated::{TCancelledJobs, TChangedJobs, TJobSelector};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
-use super::{missing_subscriber, subscriber_name};
+use super::{choose_subscriber, missing_subscriber};
 use crate::api::RequestContext;
 use crate::api::admin::delayed_jobs::DelayedJobs;
 use crate::api::admin::selected_jobs::SelectedJobs;
@@ -20,10 +21,10 @@ use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
 use crate::peer::Origin;
-use crate::peer::calls::{Affected, JobCommand};
+use crate::peer::calls::{Affected, JobCommand, Sequences};
 use crate::peer::job_calls::{ChangeLetters, ChangedLetters, LetterChange, LetterRange, Verb};
 use crate::refusal::Refusal;
-use crate::subscription::TASK_SUBSCRIBER;
+use crate::subscription::WORKER_SUBSCRIBERS;
 use crate::wire::to_i64;
 
 #[derive(Debug)]
@@ -41,6 +42,8 @@ struct Cursor {
     is_dry_run: bool,
     delayed: Option<String>,
     letters: Option<LetterRange>,
+    #[serde(default)]
+    later_puts: Sequences,
 }
 
 /// One call whose arguments are valid.
@@ -67,25 +70,33 @@ impl SelectionChanges {
     pub async fn cancel(&self, context: RequestContext, args: rpc::CancelJobsArgs) -> Result<TChangedJobs, Refusal> {
         let rpc::CancelJobsArgs { queue_name, subscriber, selector, cursor, dry_run } = args;
         let request = self.validate(&queue_name, &subscriber, selector.clone(), &cursor, Verb::Cancel, dry_run).await?;
-        let mut jobs = 0;
-        let mut delayed = None;
+        let is_first = request.cursor.is_none();
         let from = request.cursor.as_ref().map_or(Some(String::new()), |cursor| cursor.delayed.clone());
-        // A delayed put is deleted for every subscriber.
-        let from = from.filter(|_| request.subscriber == TASK_SUBSCRIBER);
-        // The partitions come after the delayed puts, so that a job that is released meanwhile does not escape.
-        let command = match (&request.cursor, dry_run) {
-            (None, true) => Some(JobCommand::Count),
-            (None, false) => Some(JobCommand::Cancel),
-            (Some(_), _) => (from.is_some() && !dry_run).then_some(JobCommand::CancelAgain),
-        };
-        if let Some(cursor) = from {
-            let cancelled =
-                self.delayed.cancel(context, rpc::CancelDelayedJobsArgs { queue_name, selector, cursor, dry_run }).await?;
-            jobs = cancelled.messages.unwrap_or_default();
-            delayed = cancelled.cursor;
+        let mut later_puts = request.later_puts();
+        // A delayed put is deleted for every subscriber, so only a command about the queue's workers may do that.
+        let deletes_delayed = WORKER_SUBSCRIBERS.contains(&request.subscriber.as_str());
+        let mut delayed = TCancelledJobs::new(0, 0, 0, None);
+        let mut command = is_first.then_some(if dry_run { JobCommand::Count } else { JobCommand::Cancel });
+        if let Some(cursor) = from.filter(|_| deletes_delayed) {
+            let args = rpc::CancelDelayedJobsArgs { queue_name, selector, cursor, dry_run };
+            delayed = self.delayed.cancel_before(context, args, &later_puts).await?;
+            command = command.or((!dry_run).then_some(JobCommand::CancelAgain));
         }
-        let (queued, letters) = tokio::join!(self.run_in_partitions(&request, command), self.change_letters(&request));
-        Ok(request.answer(jobs, queued?, letters?, delayed))
+        if is_first && delayed.cursor.is_some() {
+            later_puts = self.delayed.next_sequences(context, &request.queue).await?;
+        }
+        let count_shared = async {
+            if deletes_delayed || !is_first {
+                0
+            } else {
+                self.delayed.count(context, &request.queue, request.selector.clone()).await.0
+            }
+        };
+        // The partitions come after the delayed puts, so that a job that is released meanwhile does not escape.
+        let (queued, letters, shared) =
+            tokio::join!(self.run_in_partitions(&request, command), self.change_letters(&request), count_shared);
+        *delayed.mixed.get_or_insert(0) += shared;
+        Ok(request.answer(delayed, queued?, letters?, later_puts))
     }
 
     pub async fn retry(&self, _: RequestContext, args: rpc::RetryJobsArgs) -> Result<TChangedJobs, Refusal> {
@@ -94,7 +105,7 @@ impl SelectionChanges {
         let command = if args.dry_run { JobCommand::CountWaiting } else { JobCommand::Resume };
         let command = request.cursor.is_none().then_some(command);
         let (letters, waiting) = tokio::join!(self.change_letters(&request), self.run_in_partitions(&request, command));
-        Ok(request.answer(0, waiting?, letters?, None))
+        Ok(request.answer(TCancelledJobs::new(0, 0, 0, None), waiting?, letters?, Sequences::new()))
     }
 
     async fn validate(
@@ -113,7 +124,7 @@ impl SelectionChanges {
         }
         let cursor = (!cursor.is_empty()).then(|| Cursor::decode(cursor, verb, is_dry_run)).transpose()?;
         let queue = self.broker.registry.find(queue).await?;
-        let subscriber = subscriber_name(subscriber);
+        let subscriber = choose_subscriber(&self.records, &queue, subscriber).await?;
         let record = self.records.find(&queue, &subscriber).await?.ok_or_else(|| missing_subscriber(&queue, &subscriber))?;
         let router = &self.broker.router;
         router.check_online(&queue, &queue.partitions_or_all(&record.partitions), "nothing is changed")?;
@@ -122,7 +133,9 @@ impl SelectionChanges {
 
     async fn run_in_partitions(&self, request: &Request, command: Option<JobCommand>) -> Result<Affected, Refusal> {
         let Some(command) = command else { return Ok(Affected::default()) };
-        self.partitions.command(&request.queue, &request.subscriber, request.selector.clone(), command).await
+        self.partitions
+            .command(&request.queue, &request.subscriber, request.selector.clone(), command, request.later_puts())
+            .await
     }
 
     async fn change_letters(&self, request: &Request) -> Result<ChangedLetters, Refusal> {
@@ -138,9 +151,20 @@ impl SelectionChanges {
 }
 
 impl Request {
-    fn answer(self, scheduled: i64, in_partitions: Affected, letters: ChangedLetters, delayed: Option<String>) -> TChangedJobs {
+    fn later_puts(&self) -> Sequences {
+        self.cursor.as_ref().map(|cursor| cursor.later_puts.clone()).unwrap_or_default()
+    }
+
+    fn answer(
+        self,
+        delayed: TCancelledJobs,
+        in_partitions: Affected,
+        letters: ChangedLetters,
+        later_puts: Sequences,
+    ) -> TChangedJobs {
+        let TCancelledJobs { messages, schedules, mixed, cursor: delayed } = delayed;
         let Self { queue, subscriber, selector, verb, is_dry_run, .. } = self;
-        let jobs = scheduled + to_i64(in_partitions.count + letters.count);
+        let jobs = messages.unwrap_or_default() + to_i64(in_partitions.count + letters.count);
         if !is_dry_run && jobs > 0 {
             // A key may name a customer, so only the audit log has it.
             let task = selector.topic.as_deref().map(hqueue_json::escaped);
@@ -148,10 +172,11 @@ impl Request {
             tracing::info!(queue = %queue.name, subscriber, task = task.as_deref(), jobs, "jobs {done} by command");
         }
         let has_more = delayed.is_some() || letters.left.is_some();
-        let cursor = has_more.then(|| Cursor { verb, is_dry_run, delayed, letters: letters.left }.encode());
+        let cursor = has_more.then(|| Cursor { verb, is_dry_run, delayed, letters: letters.left, later_puts }.encode());
         let set_aside = (verb == Verb::Retry).then(|| to_i64(letters.set_aside));
         let left_out = (letters.left_out > 0).then(|| to_i64(letters.left_out));
-        TChangedJobs::new(jobs, !in_partitions.is_lower_bound, cursor, set_aside, left_out)
+        let [kept_schedules, kept_delayed] = [schedules, mixed].map(|kept| kept.filter(|count| *count > 0));
+        TChangedJobs::new(jobs, !in_partitions.is_lower_bound, cursor, set_aside, left_out, kept_schedules, kept_delayed)
     }
 }
 

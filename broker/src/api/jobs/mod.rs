@@ -12,13 +12,26 @@ use hqueue_protocol::generated::TErrorCode;
 pub use self::by_id::JobChanges;
 pub use self::by_selection::SelectionChanges;
 pub use self::list::JobList;
+use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
-use crate::subscription::TASK_SUBSCRIBER;
+use crate::subscription::{TASK_SUBSCRIBER, WORKER_SUBSCRIBERS};
 
 /// The subscriber of a request, in which an empty name means that of the tasks.
 pub fn or_tasks(subscriber: &[u8]) -> &[u8] {
     if subscriber.is_empty() { TASK_SUBSCRIBER.as_bytes() } else { subscriber }
+}
+
+/// Like [`or_tasks`], except that a queue whose only workers are Celery's has its jobs changed for those.
+async fn choose_subscriber(records: &SubscriberRecords, queue: &Queue, subscriber: &[u8]) -> Result<String, Refusal> {
+    if subscriber.is_empty() && queue.subscription(TASK_SUBSCRIBER).is_err() {
+        for name in WORKER_SUBSCRIBERS {
+            if records.find(queue, name).await?.is_some() {
+                return Ok(name.to_owned());
+            }
+        }
+    }
+    Ok(subscriber_name(subscriber))
 }
 
 fn subscriber_name(subscriber: &[u8]) -> String {

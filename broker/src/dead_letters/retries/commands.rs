@@ -10,11 +10,12 @@ use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use tokio::time::{Instant, timeout};
 
+use super::cancellation::cancel;
 use super::driver::PAGE_BYTES;
 use super::owners::Owners;
 use crate::catalog::letter_format::{self, Key, Removal};
 use crate::catalog::{PendingLetters, Queue, RetryMark};
-use crate::dead_letters::{DeadLetters, Location, store};
+use crate::dead_letters::{Confirmation, DeadLetters, Location, store};
 use crate::memory::{Budget, Tenant, cost};
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::peer::job_calls::{ChangeLetters, ChangedLetters, LetterChange, LetterRange, Verb};
@@ -27,9 +28,6 @@ const TIME_LIMIT: Duration = Duration::from_secs(4);
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 /// This many letters share a sync, and new dead letters wait for no more than that.
 const PAGE_LETTERS: u32 = 1000;
-
-/// A partition stores within a second that a job is dead. This leaves room for a slow store, and for clocks that differ.
-const UNCONFIRMED_MS: i64 = 60_000;
 
 /// One call of a command.
 struct Command<'a> {
@@ -113,11 +111,18 @@ impl Command<'_> {
     }
 
     async fn retry(&self, recipient: &Recipient, mut letters: Vec<(MessageId, TMessage)>) -> Result<usize, Refusal> {
-        let recent_ms = self.letters.store.now().earliest_ms.saturating_sub(UNCONFIRMED_MS);
-        let recent = letters.iter().filter(|(id, letter)| id.timestamp > recent_ms && RetryMark::of(letter).is_none());
-        let recent = recent.filter_map(|(_, letter)| letter_format::key(letter)).collect();
-        Owners::new(&self.shared.router, self.subscriber).confirm(self.queue, recent).await?;
-        let mark = RetryMark { attempts: 0, due_ms: self.letters.store.now().earliest_ms, subscriber_created: recipient.created };
+        let dead = letters.iter().filter(|(_, letter)| RetryMark::of(letter).is_none());
+        let dead: Vec<_> = dead.filter_map(|(id, letter)| Some((*id, letter_format::key(letter)?))).collect();
+        let mut confirmation = Confirmation::new(&self.shared.router, self.queue, self.subscriber);
+        confirmation.obtain(self.letters, dead.iter().map(|(id, key)| (*id, key)).collect()).await?;
+        // The driver is about to remove these.
+        letters.retain(|(_, letter)| !RetryMark::of(letter).is_some_and(RetryMark::is_cancelled));
+        let mark = RetryMark {
+            attempts: 0,
+            crashes: 0,
+            due_ms: self.letters.store.now().earliest_ms,
+            subscriber_created: recipient.created,
+        };
         for (_, letter) in &mut letters {
             RetryMark::take(letter);
             mark.put_on(letter);
@@ -137,13 +142,15 @@ impl Command<'_> {
         let deadline = Instant::now() + TIME_LIMIT;
         let mut changed = ChangedLetters::default();
         let Some(LetterRange { from, to }) = self.range(verb, left)? else { return Ok(changed) };
-        let mut scanner = MessageScanner::new(Arc::clone(&self.letters.store), 0, TopicFilter::default(), from, to);
+        // A cancellation has to follow the letters that fail again meanwhile.
+        let end = if verb == Verb::Cancel { MessageId::MAX } else { to };
+        let mut scanner = MessageScanner::new(Arc::clone(&self.letters.store), 0, TopicFilter::default(), from, end);
         loop {
             scanner.fill_cold(PAGE_LETTERS, PAGE_BYTES).await?;
             let slices = scanner.take(PAGE_LETTERS, PAGE_BYTES)?;
             let Some(last) = slices.last().map(|slice| slice.last) else { return Ok(changed) };
             let stored = slices.iter().flat_map(StoredSlice::messages).flatten();
-            let selected = stored.filter(|letter| self.selects(verb, selector, letter));
+            let selected = stored.filter(|letter| !is_retried_since(letter, to) && self.selects(verb, selector, letter));
             let mut letters: Vec<_> =
                 selected.filter_map(|letter| Some((letter.id, letter_format::decode(&letter).ok()?))).collect();
             let recipient = if verb == Verb::Retry && !letters.is_empty() { self.recipient().await? } else { None };
@@ -157,7 +164,7 @@ impl Command<'_> {
             let count = match verb {
                 _ if is_dry_run || letters.is_empty() => letters.len(),
                 Verb::Retry => self.retry(&recipient.ok_or_else(|| self.no_subscriber())?, letters).await?,
-                Verb::Cancel => self.cancel(&letters).await?,
+                Verb::Cancel => self.cancel(letters).await?,
             };
             changed.count += count as u64;
             if Instant::now() >= deadline {
@@ -167,14 +174,14 @@ impl Command<'_> {
         }
     }
 
-    /// A retry stops at the last letter that existed at its start. A cancellation has to follow the letters that fail again meanwhile.
+    /// The range ends after the last letter that existed at the command's first call.
     fn range(&self, verb: Verb, left: Option<LetterRange>) -> Result<Option<LetterRange>, Refusal> {
         let index = store::index_of(self.letters)?;
         let end = self.letters.store.committed(0)?.last.map_or(MessageId::MIN, MessageId::successor);
         let oldest = |pending: &mut PendingLetters| pending.iter_from(MessageId::MIN).map(|(_, letter)| letter.id).min();
         let pending = index.with_pending(self.subscriber, oldest).flatten();
         Ok(match verb {
-            Verb::Cancel => pending.map(|from| LetterRange { from: left.map_or(from, |left| left.from), to: MessageId::MAX }),
+            Verb::Cancel => pending.map(|from| left.unwrap_or(LetterRange { from, to: end })),
             Verb::Retry => {
                 let from = pending.into_iter().chain(index.oldest(self.subscriber)).min();
                 left.or(from.map(|from| LetterRange { from, to: end }))
@@ -189,6 +196,7 @@ impl Command<'_> {
         let mark =
             index.with_pending(self.subscriber, |pending| pending.get((partition, id))).flatten().map(|pending| pending.mark);
         let is_in_state = match verb {
+            _ if mark.is_some_and(RetryMark::is_cancelled) => false,
             Verb::Cancel => mark.is_some(),
             Verb::Retry => mark.is_none_or(|mark| mark.attempts > 0 || mark.due_ms > self.letters.store.now().earliest_ms),
         };
@@ -198,18 +206,25 @@ impl Command<'_> {
             && index.any_id_of(&key) == Some(letter.id)
     }
 
-    async fn cancel(&self, letters: &[(MessageId, TMessage)]) -> Result<usize, Refusal> {
-        let keys: Vec<_> = letters.iter().filter_map(|(_, letter)| letter_format::key(letter)).collect();
-        let removed = store::remove(self.letters, &keys, Removal::Cancelled).await?;
-        let count = removed.len();
-        Owners::new(&self.shared.router, self.subscriber).withdraw(self.queue, removed).await?;
-        Ok(count)
+    async fn cancel(&self, letters: Vec<(MessageId, TMessage)>) -> Result<usize, Refusal> {
+        let count = cancel(&Owners::new(&self.shared.router, self.subscriber), self.queue, self.letters, letters).await;
+        self.shared.registry.has_retries.notify_one();
+        count
     }
+}
+
+/// Whether a `retry` has stored this letter at or after `start`. The copies that follow an attempt have a failure, a crash or a wait.
+fn is_retried_since(letter: &StoredMessage<'_>, start: MessageId) -> bool {
+    let is_new = |mark: RetryMark| mark.attempts == 0 && mark.crashes == 0 && mark.due_ms <= letter.id.timestamp;
+    letter.id >= start && RetryMark::read(|name| letter.header(name)).is_some_and(is_new)
 }
 
 /// Makes ordinary letters of a subscriber's pending ones that have such an id.
 pub(super) async fn end_retries(letters: &Queue, subscriber: &str, is_wanted: impl Fn(MessageId) -> bool) -> Result<(), Refusal> {
-    let list = |pending: &mut PendingLetters| pending.iter_from(MessageId::MIN).map(|(_, letter)| letter.id).collect::<Vec<_>>();
+    let list = |pending: &mut PendingLetters| {
+        let uncancelled = pending.iter_from(MessageId::MIN).filter(|(_, letter)| !letter.mark.is_cancelled());
+        uncancelled.map(|(_, letter)| letter.id).collect::<Vec<_>>()
+    };
     let mut ids = store::index_of(letters)?.with_pending(subscriber, list).unwrap_or_default();
     ids.retain(|id| is_wanted(*id));
     ids.sort_unstable();

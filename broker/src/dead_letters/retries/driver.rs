@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::Subject;
+use super::cancellation::remove_unless_running;
 use super::owners::Owners;
 use super::window::{Stage, Window};
 use crate::catalog::letter_format::{self, Key, Origin, Removal, dead_letter_queue};
@@ -19,7 +20,7 @@ use crate::catalog::{PendingLetters, Queue, RetryMark};
 use crate::dead_letters::offers::slice_of;
 use crate::dead_letters::{DeadLetters, store};
 use crate::memory::{Budget, Tenant, cost};
-use crate::peer::job_calls::{AttemptEnding, OfferedAttempt};
+use crate::peer::job_calls::{AttemptEnding, Attempted, OfferedAttempt};
 use crate::problem::redaction::redacted;
 use crate::refusal::Refusal;
 use crate::wire::to_i64;
@@ -48,6 +49,8 @@ pub(super) struct Driver<'a> {
     subscriber: &'a str,
     owners: Owners<'a>,
     window: Window,
+    /// The cancelled letters whose attempts were running.
+    cancelled: Vec<Origin>,
     next_due_ms: Option<i64>,
     next_expiry_check: Instant,
 }
@@ -56,7 +59,17 @@ impl<'a> Driver<'a> {
     pub fn new(shared: &'a DeadLetters, memory: &'a Budget, (queue, subscriber): &'a Subject) -> Self {
         let owners = Owners::new(&shared.router, subscriber);
         let window = Window::default();
-        Self { shared, memory, queue, subscriber, owners, window, next_due_ms: None, next_expiry_check: Instant::now() }
+        Self {
+            shared,
+            memory,
+            queue,
+            subscriber,
+            owners,
+            window,
+            cancelled: Vec::new(),
+            next_due_ms: None,
+            next_expiry_check: Instant::now(),
+        }
     }
 
     /// Returns when no letter is pending, or the dead-letter queue has another owner.
@@ -74,7 +87,8 @@ impl<'a> Driver<'a> {
             pause = if matches!(result, Ok(true)) { SHORTEST_PAUSE } else { LONGEST_PAUSE.min(2 * pause) };
             let due_in =
                 self.next_due_ms.map(|due_ms| due_ms.saturating_sub(letters.store.now().earliest_ms).try_into().unwrap_or(0));
-            let longest = if self.window.is_active() || pause == SHORTEST_PAUSE { pause } else { MAX_SLEEP };
+            let longest =
+                if self.window.is_active() || !self.cancelled.is_empty() || pause == SHORTEST_PAUSE { pause } else { MAX_SLEEP };
             let wait = due_in.map_or(longest, Duration::from_millis).clamp(SHORTEST_PAUSE, longest);
             drop(letters);
             if timeout(wait, wakeup.notified()).await.is_ok() {
@@ -88,6 +102,7 @@ impl<'a> Driver<'a> {
         let letters = self.shared.registry.get(dead_letter_queue(self.queue).as_bytes()).filter(|letters| letters.owns(0))?;
         let now_ms = letters.store.now().earliest_ms;
         self.next_due_ms = letters.letters.as_ref()?.with_pending(self.subscriber, |pending| {
+            self.cancelled = pending.cancelled().collect();
             self.window.follow(pending);
             self.window.fill(pending, now_ms, Instant::now())
         })?;
@@ -104,12 +119,17 @@ impl<'a> Driver<'a> {
         let offered = self.window.places.iter().filter(|(_, place)| matches!(place.stage, Stage::Offered { .. }));
         all.extend(offered.filter_map(|(origin, _)| self.offer(*origin, Bytes::new())));
         // A cancellation may have come during the reads.
-        let is_pending = |pending: &mut PendingLetters| all.retain(|offer| pending.get((offer.partition, offer.id)).is_some());
+        let is_pending = |pending: &mut PendingLetters| {
+            all.retain(|offer| pending.get((offer.partition, offer.id)).is_some_and(|letter| !letter.mark.is_cancelled()));
+        };
         if store::index_of(letters)?.with_pending(self.subscriber, is_pending).is_none() || !letters.owns(0) {
             return Ok(true);
         }
         all.sort_unstable_by_key(|offer| offer.id);
-        for (origin, answer) in self.owners.offer(&queue, all).await {
+        let (answers, offered) = self.owners.offer(&queue, all).await;
+        // The room of a deferred key can be filled at once.
+        let has_room = answers.iter().any(|(_, answer)| matches!(answer, Attempted::Ended(ending) if ending.is_key_waiting));
+        for (origin, answer) in answers {
             self.window.apply(origin, answer, Instant::now());
         }
         drop(memory);
@@ -117,7 +137,11 @@ impl<'a> Driver<'a> {
         let has_postponed = self.postpone(letters)?;
         let has_ended = self.replace_ended(letters).await?;
         self.end_expiring(letters).await?;
-        offers.map(|_| has_accepted || has_postponed || has_ended)
+        if !self.cancelled.is_empty() {
+            let keys = self.cancelled.iter().map(|origin| self.key(*origin)).collect();
+            remove_unless_running(&self.owners, &queue, letters, keys).await?;
+        }
+        offers.and(offered).map(|()| has_room || has_accepted || has_postponed || has_ended)
     }
 
     async fn reserve(&self) -> Option<impl Sized + use<>> {
@@ -134,7 +158,8 @@ impl<'a> Driver<'a> {
 
     fn offer(&self, origin @ (partition, id): Origin, stored: Bytes) -> Option<OfferedAttempt> {
         let letter = self.window.places.get(&origin)?.letter;
-        Some(OfferedAttempt { partition, id, letter: letter.id, attempts: letter.mark.attempts, waits: letter.waits, stored })
+        let RetryMark { attempts, crashes, .. } = letter.mark;
+        Some(OfferedAttempt { partition, id, letter: letter.id, attempts, waits: letter.waits, crashes, stored })
     }
 
     fn key(&self, (partition, id): Origin) -> Key {
@@ -200,7 +225,9 @@ impl<'a> Driver<'a> {
         let offered = self.window.places.len();
         store::index_of(letters)?.with_pending(self.subscriber, |pending| {
             self.window.places.retain(|origin, place| match place.stage {
-                Stage::Ended(AttemptEnding { is_attempt: false, wait: Some(wait), .. }) if wait < MIN_STORED_WAIT => {
+                Stage::Ended(AttemptEnding { is_attempt: false, wait: Some(wait), crashes, .. })
+                    if wait < MIN_STORED_WAIT && crashes <= place.letter.mark.crashes =>
+                {
                     // A command may have replaced the letter, so that it runs now.
                     if pending.get(*origin).is_some_and(|letter| letter.id == place.letter.id) {
                         pending.postpone(*origin, now_ms.saturating_add(to_i64(wait.as_millis())));
@@ -269,6 +296,7 @@ fn apply_ending(letter: &mut TMessage, ending: &AttemptEnding, now_ms: i64) {
     }
     if let Some(wait) = ending.wait {
         let attempts = mark.attempts.saturating_add(ending.is_attempt.into());
-        RetryMark { attempts, due_ms: now_ms.saturating_add(to_i64(wait.as_millis())), ..mark }.put_on(letter);
+        let crashes = mark.crashes.max(ending.crashes);
+        RetryMark { attempts, crashes, due_ms: now_ms.saturating_add(to_i64(wait.as_millis())), ..mark }.put_on(letter);
     }
 }

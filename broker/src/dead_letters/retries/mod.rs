@@ -5,9 +5,12 @@
 //!    `window`, and offers each to the worker of its partition through `owners`. An offer is one attempt.
 //! 3. A success removes the letter. A failure replaces it with another pending copy, and the last failure with an ordinary letter.
 //!
+//! `cancellation` removes the letters of cancelled retries, but only once no attempt can succeed any more.
+//!
 //! So a letter exists until its job succeeds or is cancelled. After a crash, the next owner finds the pending letters in its index and goes
 //! on. It may repeat an attempt whose result was not stored.
 
+mod cancellation;
 mod commands;
 mod driver;
 mod owners;
@@ -21,6 +24,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::driver::Driver;
+pub(super) use self::owners::Owners;
 pub use self::owners::offer_retries_local;
 use super::DeadLetters;
 use crate::memory::Budget;

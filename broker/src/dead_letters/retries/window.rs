@@ -1,7 +1,7 @@
 //! Decides which of a subscriber's pending letters are offered at a time. It does no I/O.
 //!
-//! Each task gets an equal part of the window, and each key a part of that. A task that cannot be sent, because it is paused or has no
-//! worker, leaves the window. One of its jobs then asks again about once a second.
+//! Each task gets an equal part of the window, and half of that is kept for the first letters of keys. A task that cannot be sent,
+//! because it is paused or has no worker, leaves the window. So does a key that has been deferred. One of their jobs asks again later.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,18 +41,25 @@ pub(super) struct Place {
     pub stage: Stage,
 }
 
+/// Letters of a partition that cannot be sent for the same reason.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Held {
+    Task(TopicId),
+    Key(u32),
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Window {
     pub places: BTreeMap<Origin, Place>,
-    /// The tasks that could not be sent in a partition, and when each is tried again.
-    held: BTreeMap<(i16, TopicId), Instant>,
+    /// What could not be sent in each partition, and when it is tried again.
+    held: BTreeMap<(i16, Held), Instant>,
 }
 
 impl Window {
     /// Follows the letters that were removed, replaced or postponed.
     pub fn follow(&mut self, pending: &mut PendingLetters) {
         self.places.retain(|origin, place| {
-            let Some(letter) = pending.get(*origin) else { return false };
+            let Some(letter) = pending.get(*origin).filter(|letter| !letter.mark.is_cancelled()) else { return false };
             let earlier = std::mem::replace(&mut place.letter, letter);
             let is_replaced = (earlier.id, earlier.waits) != (letter.id, letter.waits);
             // If a command has replaced it, an attempt that is under way counts for the new letter.
@@ -81,14 +88,17 @@ impl Window {
                 continue;
             }
             let of_task = by_task.entry(letter.topic).or_default();
-            let is_key_full = letter.key != 0 && by_key.get(&letter.key) >= Some(&KEY_QUOTA);
-            if *of_task >= quota || is_key_full || self.places.contains_key(&origin) {
+            let of_key = by_key.get(&letter.key).copied().filter(|_| letter.key != 0).unwrap_or(0);
+            let room = if of_key == 0 { quota } else { quota / 2 };
+            if *of_task >= room || of_key >= KEY_QUOTA || self.places.contains_key(&origin) {
                 continue;
             }
-            match self.held.get_mut(&(origin.0, letter.topic)) {
-                Some(until) if now < *until => continue,
-                Some(until) => *until = now + HOLD_TIME,
-                None => {}
+            let groups = groups_of(origin, letter);
+            if groups.iter().any(|group| self.held.get(group).is_some_and(|until| now < *until)) {
+                continue;
+            }
+            for group in groups {
+                self.held.entry(group).and_modify(|until| *until = now + HOLD_TIME);
             }
             *of_task += 1;
             full_tasks += usize::from(*of_task == quota);
@@ -107,11 +117,18 @@ impl Window {
 
     pub fn apply(&mut self, origin: Origin, answer: Attempted, now: Instant) {
         let Some(place) = self.places.get_mut(&origin) else { return };
-        let task = (origin.0, place.letter.topic);
+        let [task, key] = groups_of(origin, place.letter);
         place.stage = match answer {
             Attempted::Untried => {
                 self.places.remove(&origin);
                 self.held.insert(task, now + HOLD_TIME);
+                return;
+            }
+            // A letter without a key is postponed alone.
+            Attempted::Ended(AttemptEnding { is_key_waiting: true, wait: Some(wait), .. }) if place.letter.key != 0 => {
+                self.places.remove(&origin);
+                self.held.remove(&task);
+                self.held.insert(key, now + wait);
                 return;
             }
             // Its key has a later job in the worker, or the worker has no room.
@@ -122,5 +139,10 @@ impl Window {
             Attempted::Ended(ending) => Stage::Ended(ending),
         };
         self.held.remove(&task);
+        self.held.remove(&key);
     }
+}
+
+const fn groups_of((partition, _): Origin, letter: PendingLetter) -> [(i16, Held); 2] {
+    [(partition, Held::Task(letter.topic)), (partition, Held::Key(letter.key))]
 }

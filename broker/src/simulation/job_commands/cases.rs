@@ -19,17 +19,17 @@ use crate::simulation::world::host::millis;
 use crate::subscription::TASK_SUBSCRIBER;
 
 /// Nothing here waits for more than a few cycles of the retries, or a worker's registration.
-const PROMPTLY: Duration = Duration::from_secs(5);
-const MINUTE: Duration = Duration::from_secs(60);
+pub(super) const PROMPTLY: Duration = Duration::from_secs(5);
+pub(super) const MINUTE: Duration = Duration::from_secs(60);
 
-async fn start() -> (Scene, Vec<Broker>) {
+pub(super) async fn start() -> (Scene, Vec<Broker>) {
     let (mut scene, brokers) = Scene::start(1, 1).await;
     scene.start_workers();
     (scene, brokers)
 }
 
 /// Returns a job that has a letter, and succeeds in its next run.
-async fn put_dead(scene: &Scene, task: &'static str) -> usize {
+pub(super) async fn put_dead(scene: &Scene, task: &'static str) -> usize {
     let job = scene.put(Plan { failures: 1, ..Plan::of(task) }).await;
     await_status(scene, job, "dead").await;
     job
@@ -44,17 +44,17 @@ async fn put_pending(scene: &Scene) -> usize {
     job
 }
 
-async fn pause_mail(scene: &Scene) {
+pub(super) async fn pause_mail(scene: &Scene) {
     let args = rpc::PauseTopicsArgs { queue_name: "q".into(), subscriber: TASK_SUBSCRIBER.into(), topics: vec![MAIL.into()] };
     scene.cluster.call::<rpc::PauseTopics>(args).await;
 }
 
-async fn unpause_mail(scene: &Scene) {
+pub(super) async fn unpause_mail(scene: &Scene) {
     let args = rpc::UnpauseTopicsArgs { queue_name: "q".into(), subscriber: TASK_SUBSCRIBER.into(), topics: vec![MAIL.into()] };
     scene.cluster.call::<rpc::UnpauseTopics>(args).await;
 }
 
-async fn await_status(scene: &Scene, job: usize, expected: &str) {
+pub(super) async fn await_status(scene: &Scene, job: usize, expected: &str) {
     let deadline = Instant::now() + PROMPTLY;
     while scene.status(job).await != expected {
         assert!(Instant::now() < deadline, "it is not {expected}: {}", scene.jobs.lock()[job]);
@@ -62,17 +62,17 @@ async fn await_status(scene: &Scene, job: usize, expected: &str) {
     }
 }
 
-fn runs(scene: &Scene, job: usize) -> usize {
+pub(super) fn runs(scene: &Scene, job: usize) -> usize {
     scene.jobs.lock()[job].runs().count()
 }
 
-async fn lag(scene: &Scene) -> i64 {
+pub(super) async fn lag(scene: &Scene) -> i64 {
     let all = scene.cluster.call::<rpc::ListSubscribers>(rpc::ListSubscribersArgs { queue_name: "q".into() }).await;
     all[0].lag_messages.unwrap()
 }
 
 /// The ordinary letters, which readers of the dead-letter queue see.
-async fn letters(scene: &Scene) -> usize {
+pub(super) async fn letters(scene: &Scene) -> usize {
     scene.cluster.stored("q.dlq").await.len()
 }
 
@@ -187,7 +187,7 @@ async fn cancel_after_crash(scene: &Scene, brokers: Vec<Broker>) -> (usize, Vec<
 }
 
 /// Redrives all letters, and returns how many were accepted and how many have failed.
-async fn redrive(scene: &Scene) -> (i32, i32) {
+pub(super) async fn redrive(scene: &Scene) -> (i32, i32) {
     let mut resume_id = TMessageID::new(0, 0);
     let mut total = (0, 0);
     loop {

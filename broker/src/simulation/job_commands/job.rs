@@ -8,6 +8,7 @@ use hqueue_protocol::JobId;
 use hqueue_protocol::generated::{TJobSelector, TJobStatus, TPushFailure, TTask};
 use hqueue_protocol::id::MessageId;
 
+use crate::simulation::clients::worker::DEFERRED;
 use crate::simulation::world::host::millis;
 use crate::time::Moment;
 
@@ -49,13 +50,18 @@ impl Plan {
             1 | 2 => Some(fastrand::i64(100..5000)),
             _ => None,
         };
+        let failures = fastrand::choice([0, 0, 0, 0, 0, 1, 2, 3, 4, usize::MAX]).unwrap();
+        // Its key waits meanwhile, also with its retries.
+        let is_deferred = failures == 1 && fastrand::bool();
         Self {
             task: fastrand::choice([MAIL, MAIL, REPORT, REPORT, EXPIRING]).unwrap(),
             key: fastrand::choice(KEYS).filter(|_| fastrand::u8(..3) > 0),
             delay_ms,
             run_time: if fastrand::u8(..7) == 0 { millis(300..5000) } else { millis(0..70) },
-            failures: fastrand::choice([0, 0, 0, 0, 0, 1, 2, 3, 4, usize::MAX]).unwrap(),
-            failure: fastrand::choice([TPushFailure::FAILED, TPushFailure::REJECTED]).unwrap(),
+            failures,
+            failure: fastrand::choice([TPushFailure::FAILED, TPushFailure::REJECTED])
+                .filter(|_| !is_deferred)
+                .unwrap_or(DEFERRED),
         }
     }
 
@@ -73,11 +79,13 @@ pub(super) enum What {
     Status(String),
     /// A cancellation by id was applied.
     Cancelled,
+    /// The same for a job that had succeeded before, and keeps that state.
+    RepeatCancelled,
     /// A selection that covers it was cancelled.
     SelectionCancelled,
-    /// A call for one of those two has failed.
+    /// A call for one of those has failed.
     CancelFailed,
-    /// It accompanies those three, and selections that may cover the job.
+    /// It accompanies those four, and selections that may cover the job.
     MayBeCancelled,
     /// A retry was applied.
     Retried,

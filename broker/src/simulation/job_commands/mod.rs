@@ -1,11 +1,14 @@
 //! Jobs are cancelled and retried at random, among crashes, moves, seeks and expiry.
 //!
-//! Each job keeps a list of what has happened to it, which `rules` judges at the end. `cases` has scenarios without random commands.
+//! Each job keeps a list of what has happened to it, which `rules` judges at the end. `cases`, `endings` and `progress` have scenarios
+//! without random commands.
 
 mod cases;
+mod endings;
 mod job;
 mod lists;
 mod operator;
+mod progress;
 mod rules;
 mod scene;
 mod troubles;

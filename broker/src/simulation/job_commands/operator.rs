@@ -1,4 +1,4 @@
-//! Cancels and retries jobs through random brokers, and notes with each job what that may have done to it.
+//! Cancels, retries and redrives jobs through random brokers, and notes with each job what that may have done to it.
 
 use hqueue_protocol::generated::{TChangedJobs, TJobSelector};
 use hqueue_protocol::rpc::{self, Method};
@@ -9,6 +9,7 @@ use super::lists::list;
 use super::rules::CANCELLED;
 use super::scene::Scene;
 use crate::simulation::world::host::millis;
+use crate::subscription::TASK_SUBSCRIBER;
 use crate::time::Moment;
 
 /// The jobs of the last few seconds, most of which are unfinished.
@@ -27,6 +28,7 @@ pub(super) async fn keep_changing(scene: &Scene, until: Instant) {
             15..18 => _ = cancel(scene, failed.unwrap_or(number)).await,
             18..21 => _ = cancel(scene, retried.unwrap_or(number)).await,
             21..28 => _ = retry(scene, number).await,
+            28 => redrive(scene).await,
             _ => _ = retry(scene, failed.unwrap_or(number)).await,
         }
     }
@@ -64,8 +66,10 @@ pub(super) async fn cancel(scene: &Scene, number: usize) -> Option<bool> {
         scene.note(number, What::MayBeCancelled, began);
     }
     if is_applied? {
-        assert_eq!(state_and_reason(&change?.status?), CANCELLED, "{}", scene.jobs.lock()[number]);
-        scene.note(number, What::Cancelled, began);
+        let status = state_and_reason(&change?.status?);
+        let is_repeat = status == "succeeded" && scene.jobs.lock()[number].has(What::Succeeded);
+        assert!(status == CANCELLED || is_repeat, "it is {status}: {}", scene.jobs.lock()[number]);
+        scene.note(number, if is_repeat { What::RepeatCancelled } else { What::Cancelled }, began);
         scene.applied.notify_waiters();
         scene.status(number).await;
     }
@@ -130,6 +134,16 @@ pub(super) async fn retry_selection(scene: &Scene, selector: TJobSelector) {
         dead.into_iter().for_each(|(number, _)| scene.note(number, What::LetterRetried, began));
         scene.applied.notify_waiters();
     }
+}
+
+/// One call, whose offers can outlast it.
+async fn redrive(scene: &Scene) {
+    let began = Moment::now();
+    let args = rpc::RedriveDeadLettersArgs { queue_name: "q".into(), subscriber: TASK_SUBSCRIBER.into(), ids: Vec::new() };
+    let is_applied = attempt::<rpc::RedriveDeadLetters>(scene, &args).await.is_some();
+    tracing::info!(is_applied, "redrive");
+    scene.note_where(&What::MayBeRetried, began, |job| job.has(What::Failed));
+    scene.applied.notify_waiters();
 }
 
 fn numbers_where(scene: &Scene, is_wanted: impl Fn(&Job) -> bool) -> Vec<usize> {

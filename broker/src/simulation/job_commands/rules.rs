@@ -44,7 +44,7 @@ fn may_start(job: &Job, at: Moment) -> bool {
     // A selection leaves dead jobs alone, so they can be retried afterwards.
     let may_be_dead = job.all(What::Failed).any(|run| run.began < at);
     let is_revived = |cancel: &Event| may_be_dead && happened(job, What::MayBeRetried, cancel.began, at);
-    job.all(What::Cancelled).all(|cancel| at <= cancel.ended || is_replayed(cancel))
+    job.all(What::Cancelled).chain(job.all(What::RepeatCancelled)).all(|cancel| at <= cancel.ended || is_replayed(cancel))
         && job
             .all(What::SelectionCancelled)
             .all(|cancel| at.0 <= cancel.ended.0 + PUSH_MS || is_replayed(cancel) || is_revived(cancel))
@@ -83,9 +83,10 @@ fn is_honoured(job: &Job, retry: &Event) -> bool {
 
 fn has_right_ending(job: &Job) -> bool {
     let Some(What::Status(last)) = job.events.last().map(|event| &event.what) else { panic!("no last status: {job}") };
-    // A later retry shows that earlier cancellations have not ended the job.
+    // A later retry or letter shows that earlier cancellations have not ended the job.
     let last_retry = job.all(What::LetterRetried).max_by_key(|retry| retry.began);
-    let last_dead = last_retry.map_or(Moment(0), |retry| retry.began);
+    let seen_dead = job.all(What::Status("dead".to_owned()));
+    let last_dead = last_retry.into_iter().chain(seen_dead).map(|event| event.began).max().unwrap_or(Moment(0));
     match last.as_str() {
         "succeeded" => job.has(What::Succeeded),
         "dead" => job.has(What::Failed),

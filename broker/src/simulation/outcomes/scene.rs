@@ -9,18 +9,19 @@ use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::generated::{TMessage, TPublishRequest, TTask};
 use hqueue_protocol::rpc::{self, Method};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::truth::{Kind, Replay, Seen, Truth};
 use crate::simulation::clients::consumer::ConsumerWith;
 use crate::simulation::clients::worker::{JobHandler, Worker};
-use crate::simulation::cluster::{Broker, Cluster, SESSION_TIMEOUT};
+use crate::simulation::cluster::{Broker, Cluster, SESSION_TIMEOUT, address};
 use crate::simulation::history::Label;
 use crate::simulation::world::host::{Host, millis};
 use crate::time::Moment;
 use crate::wire::read_id;
 
+const PARTITIONS: i16 = 2;
 const KEYS: u8 = 6;
 const JOBS_PER_ROUND: u32 = 10;
 /// By then the workers have reported their results to the new owners. A seek would make those results void.
@@ -56,7 +57,7 @@ impl Scene {
         let (cluster, brokers) = Cluster::start().await;
         let ordering = fastrand::choice(["key", "key", "none", "partition"]).unwrap();
         tracing::info!(ordering);
-        cluster.create("q", 2, &[("ordering", ordering), ("history", history)]).await;
+        cluster.create("q", PARTITIONS.into(), &[("ordering", ordering), ("history", history)]).await;
         let truth = Arc::<Mutex<Truth>>::default();
         truth.lock().has_history = history == "ttl";
         let clients = vec![AbortOnDropHandle::new(tokio::spawn(keep_asking(cluster.clone(), Arc::clone(&truth))))];
@@ -90,6 +91,8 @@ impl Scene {
         }
         let began = Instant::now();
         let cluster = &self.cluster;
+        // After a failover, the owners of the partitions that have not changed so far.
+        let mut unchanged = Vec::new();
         match step {
             Step::Restart => {
                 self.brokers = join_all(self.brokers.drain(..).map(|one| one.restart(cluster, millis(500..1500)))).await
@@ -103,14 +106,33 @@ impl Scene {
             }
             Step::Failover => {
                 let broker = self.brokers.remove(fastrand::usize(..self.brokers.len()));
+                let stopped = address(broker.number).to_string().into_bytes();
+                unchanged = self.owners().await.into_iter().map(|owner| Some(owner).filter(|owner| *owner != stopped)).collect();
                 self.brokers.push(broker.crash(cluster, SESSION_TIMEOUT + millis(1000..3000)).await);
             }
             Step::Filter => return self.change_filter().await,
             Step::SeekForward => return self.seek("latest".to_owned(), false).await,
             Step::SeekBack | Step::Replay | Step::Redrive => return self.repeat(step).await,
         }
-        self.truth.lock().takeovers.push(began..Instant::now() + RECOVERY);
-        sleep(RECOVERY).await;
+        let time = began..Instant::now() + RECOVERY;
+        let mut staying: Vec<i16> = (0..PARTITIONS).collect();
+        loop {
+            let owners = if unchanged.is_empty() { Vec::new() } else { self.owners().await };
+            let has_moved = |partition: &mut i16| {
+                let former = unchanged.get(*partition as usize).and_then(Option::as_ref);
+                former.is_none() || former != owners.get(*partition as usize)
+            };
+            self.truth.lock().takeovers.extend(staying.extract_if(.., has_moved).map(|partition| (partition, time.clone())));
+            if staying.is_empty() || Instant::now() >= time.end {
+                break;
+            }
+            sleep(millis(50..100)).await;
+        }
+        sleep_until(time.end).await;
+    }
+
+    async fn owners(&self) -> Vec<Vec<u8>> {
+        self.insist::<rpc::GetQueueLocations>(rpc::GetQueueLocationsArgs { queue_name: "q".into() }).await
     }
 
     /// Workers choose the filter, so this is a deployment.

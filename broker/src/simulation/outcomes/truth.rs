@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hqueue_protocol::JobId;
 use hqueue_protocol::generated::{TJobStatus, TPushFailure};
+use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use crate::simulation::history::{Label, SharedHistory};
@@ -77,8 +78,8 @@ pub(super) struct Truth {
     pub(super) repeated: Option<Instant>,
     pub(super) crashes: Vec<Instant>,
     pub(super) replays: Vec<Replay>,
-    /// From each stop of a broker until the next owners have heard the workers.
-    pub(super) takeovers: Vec<Range<Instant>>,
+    /// Each partition that has got a new owner, from the stop of a broker until that owner has heard the workers.
+    pub(super) takeovers: Vec<(i16, Range<Instant>)>,
     pub(super) has_skipped: bool,
     pub(super) has_history: bool,
     pub(super) seen: Seen,
@@ -101,14 +102,15 @@ impl Truth {
     /// A seek back voids earlier pushes of the jobs that it repeats. The history still shows such a run if an owner has seen it end.
     fn may_be_void(&self, label: Label, run: &Run) -> bool {
         let spans = |replay: &&Replay| run.time.start < replay.time.end + TRANSIT && replay.time.start < run.time.end;
-        let is_replayed = self.replays.iter().filter(spans).any(|replay| replay.from_ms <= self.timestamp(label));
-        is_replayed && self.takeovers.iter().any(|takeover| takeover.contains(&run.time.end))
+        let (partition, id) = self.place(label);
+        let is_replayed = self.replays.iter().filter(spans).any(|replay| replay.from_ms <= id.timestamp);
+        is_replayed && self.takeovers.iter().any(|(moved, time)| *moved == partition && time.contains(&run.time.end))
     }
 
-    fn timestamp(&self, label: Label) -> i64 {
+    fn place(&self, label: Label) -> (i16, MessageId) {
         let (_, job) = self.jobs.iter().find(|(other, _)| *other == label).unwrap();
-        let Ok(JobId::Stored { id, .. }) = job.parse() else { panic!("{job} is not the id of a stored job") };
-        id.timestamp
+        let Ok(JobId::Stored { partition, id }) = job.parse() else { panic!("{job} is not the id of a stored job") };
+        (partition, id)
     }
 
     /// Checks an answer that has just arrived.

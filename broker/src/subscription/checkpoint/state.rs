@@ -150,12 +150,16 @@ impl CheckpointState {
         Commit { id, version: self.current.version }
     }
 
+    /// Whether the node has every change so far.
+    pub fn is_clean(&self) -> bool {
+        !self.is_detached && self.change.is_none() && self.written.is_none_or(|written| self.current.version > written.version)
+    }
+
     /// Whether the node covers the commit, or the checkpoint has been moved back since.
     pub fn is_stored(&self, commit: Commit) -> bool {
         let is_confirmed = |written: Checkpoint| self.current.version > written.version;
         let covers = |written: Checkpoint| written.id >= commit.id && written.version >= commit.version && is_confirmed(written);
-        let is_clean = self.change.is_none() && self.written.is_none_or(is_confirmed);
-        !self.is_detached && (self.current.id < commit.id || is_clean || self.written.is_some_and(covers))
+        !self.is_detached && (self.current.id < commit.id || self.is_clean() || self.written.is_some_and(covers))
     }
 
     pub const fn is_detached(&self) -> bool {

@@ -172,7 +172,8 @@ impl WorkerState {
             let is_ordinary = matches!(&circumstances, Circumstances::Call(Some(report)) if !report.call.is_redelivery);
             let is_cancelled = matches!(ending.how, How::Cancelled(_));
             let why = if is_cancelled { Resolution::Cancelled } else { Resolution::Accepted };
-            if is_cancelled && ending.ids.first().is_some_and(|run| self.delivery.hold().may_have_run(*run.start())) {
+            let may_have_letter = is_cancelled || (ending.how == How::Consumed && !self.letters.has_none_inherited);
+            if may_have_letter && ending.ids.first().is_some_and(|run| self.delivery.hold().may_have_run(*run.start())) {
                 // A crash can come between a job's letter and the record of its end.
                 self.letters.on_resolved(&ending.ids, Replayed::new(i64::MIN, i64::MAX), why);
             } else if (is_cancelled || ending.how == How::Consumed || (ending.how == How::Repeated && is_ordinary))

@@ -500,11 +500,13 @@ const (
 
 // TChangedJobs
 const (
-	ChangedJobsJobs     = 1
-	ChangedJobsExact    = 2
-	ChangedJobsCursor   = 3
-	ChangedJobsSetAside = 4
-	ChangedJobsLeftOut  = 5
+	ChangedJobsJobs          = 1
+	ChangedJobsExact         = 2
+	ChangedJobsCursor        = 3
+	ChangedJobsSetAside      = 4
+	ChangedJobsLeftOut       = 5
+	ChangedJobsKeptSchedules = 6
+	ChangedJobsKeptDelayed   = 7
 )
 
 // TListedJob

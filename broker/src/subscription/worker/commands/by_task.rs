@@ -10,13 +10,14 @@ use hqueue_protocol::id::MessageId;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
+use super::Completed;
 use super::by_message::KeyUnskippable;
 use super::cancel::Uncancelled;
 use super::inventory::{Inventory, messages_of};
 use super::jobs::waiting_job;
 use crate::subscription::report::Jobs;
 use crate::subscription::worker::progress;
-use crate::subscription::worker::progress::keeper::{Keeper, PAGE_JOBS};
+use crate::subscription::worker::progress::keeper::{self, Keeper, PAGE_JOBS};
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 use crate::time::Moment;
@@ -60,6 +61,12 @@ impl<'a> Selected<'a> {
         let committed = worker.context.store.committed(worker.partition()).ok();
         let selection = committed.map(|committed| Selection::new(topic, key, committed.last.unwrap_or(MessageId::MIN)));
         Self { worker, selection, has_key: key.is_some() }
+    }
+
+    /// See [`Selection::only_released`].
+    #[must_use]
+    pub fn only_released(self, below: u64) -> Self {
+        Self { selection: self.selection.map(|selection| selection.only_released(below)), ..self }
     }
 
     /// Counts the unfinished ones, whatever they wait for.
@@ -120,6 +127,9 @@ impl<'a> Selected<'a> {
         if self.worker.lock().progress.is_pulled() {
             return Err(Uncancelled::IsPulled);
         }
+        // Otherwise a crash would put the jobs that have just ended under the selection. A record that cannot be written must not keep an
+        // operator from stopping jobs.
+        keeper::confirm(self.worker).await;
         let added = self.worker.update(|state| add_selection(state, Event::CancelSelected(selection)));
         added.map_err(|why| if why == KeyUnskippable::TooManySkips { Uncancelled::TooMany } else { Uncancelled::NotYet })?;
         self.store_checkpoint().await.map_err(|_| Uncancelled::NotStored)
@@ -194,18 +204,19 @@ fn add_selection(state: &mut WorkerState, event: Event<'_>) -> Result<(), KeyUns
     if state.is_closed() || !state.delivery.report().phase.uses_record() {
         return Err(KeyUnskippable::NotYet);
     }
+    let is_full =
+        |state: &WorkerState| state.delivery.details().skips().len() + state.delivery.details().cancels().len() >= MAX_SKIPS;
     // A job that waits for days keeps the checkpoint from passing the skips after it.
-    if state.delivery.details().skips().len() + state.delivery.details().cancels().len() >= MAX_SKIPS {
-        if !state.commands.sweeping.is_complete {
-            state.commands.sweeping.is_due = true;
-            return Err(KeyUnskippable::TooManySkips);
-        }
-        state.handle(Event::SkipsCompleted);
+    if is_full(state) {
+        let Completed { skips, cancels } = std::mem::take(&mut state.commands.sweeping.completed);
+        state.handle(Event::SkipsCompleted { skips: &skips, cancels: &cancels });
+    }
+    state.commands.sweeping.is_due = true;
+    if is_full(state) {
+        return Err(KeyUnskippable::TooManySkips);
     }
     state.handle(event);
     state.checkpoint.touch();
-    state.commands.sweeping.is_due = true;
-    state.commands.sweeping.is_complete = false;
     Ok(())
 }
 

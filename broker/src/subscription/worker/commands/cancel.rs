@@ -2,7 +2,8 @@
 //!
 //! 1. The id is stored with the checkpoint. From then on the job is not sent, also after a restart.
 //! 2. After a takeover, the command waits until the workers have said whether they are running the job or have finished it.
-//! 3. If the job is in a call, also in one from before a seek, it is interrupted. A success that arrives first wins.
+//! 3. If the job is in a call, also in one from before a seek, it is interrupted. The command waits until its worker has confirmed that or
+//!    is lost. A success that arrives first wins.
 //!
 //! `cancelled_ids` takes the job out of its lane afterwards, so the command does not have to read a backlog up to it.
 
@@ -101,11 +102,13 @@ impl Commands<'_> {
         worker.update(|state| add(state, message))
     }
 
-    /// Cancels the handler of a retry whose letter has been removed as cancelled. See [`withdraw_retries`](Self::withdraw_retries).
-    pub async fn interrupt_retry(&self, id: MessageId) -> Result<(), Uncancelled> {
+    /// Keeps a retry from starting for a while, and cancels its handler. Returns whether it has succeeded first.
+    ///
+    /// Otherwise the caller removes the letter, and then calls [`withdraw_retries`](Self::withdraw_retries).
+    pub async fn interrupt_retry(&self, id: MessageId) -> Result<bool, Uncancelled> {
         let worker = self.0;
         let deadline = Instant::now() + PATIENCE;
-        self.withdraw_retries(&[id]).await;
+        self.stop_retries(&[id]);
         // A retry has no place in the partition, so any wait for reports concerns it.
         self.await_reports_of(MessageId::MIN, deadline).await?;
         worker.update(|state| {
@@ -115,7 +118,8 @@ impl Commands<'_> {
             let cancellation = state.commands.cancellations.begin(running);
             cancellation.lock().is_durable = true;
         });
-        self.await_end_of_call(id, deadline).await
+        self.await_end_of_call(id, deadline).await?;
+        Ok(worker.lock().delivery.details().redriven(id) == Some(Ok(())))
     }
 
     async fn await_reports_of(&self, id: MessageId, deadline: Instant) -> Result<(), Uncancelled> {

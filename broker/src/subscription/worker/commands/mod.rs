@@ -26,10 +26,11 @@ mod retry;
 pub mod sweeper;
 pub mod unfinished;
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 
-use hqueue_delivery::{CallId, Delivery, Event};
+use hqueue_delivery::{CallId, Delivery, Event, Selection};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -54,8 +55,28 @@ struct Sweeping {
     /// There is a selection for which it has not started.
     is_due: bool,
     is_running: bool,
-    /// It has found no job that is left to condemn.
-    is_complete: bool,
+    completed: Completed,
+    /// The calls with cancelled jobs that it has left alone. It runs again when one of them has changed.
+    awaited_calls: BTreeSet<CallId>,
+}
+
+/// The selections that have no unfinished job left, and can make room for others.
+#[derive(Debug, Default)]
+struct Completed {
+    skips: Vec<Selection>,
+    cancels: Vec<Selection>,
+}
+
+impl Sweeping {
+    #[inline]
+    fn observe(&mut self, event: &Event<'_>) {
+        match event {
+            Event::Completed { call, .. } | Event::Kept { call, .. } => self.is_due |= self.awaited_calls.remove(call),
+            // These can make a job unfinished again.
+            Event::Seek(..) | Event::Replay(_) | Event::RecordLost => self.completed = Completed::default(),
+            _ => {}
+        }
+    }
 }
 
 /// Wakes the commands that wait for redriven messages or for dead letters.
@@ -66,7 +87,7 @@ impl CommandState {
     pub fn new(delivery: &Delivery) -> Self {
         let details = delivery.details();
         let is_due = !(details.skips().is_empty() && details.cancels().is_empty());
-        let sweeping = Sweeping { is_due, is_running: false, is_complete: false };
+        let sweeping = Sweeping { is_due, is_running: false, completed: Completed::default(), awaited_calls: BTreeSet::new() };
         Self { sweeping, cancellations: Cancellations::default(), cancelled_ids: CancelledIds::new(delivery) }
     }
 
@@ -85,6 +106,7 @@ impl CommandState {
 
     #[inline]
     pub fn observe(&mut self, event: &Event<'_>) {
+        self.sweeping.observe(event);
         self.cancellations.observe(event);
         self.cancelled_ids.observe(event);
     }

@@ -31,14 +31,11 @@ impl Commands<'_> {
         };
         let progress: Vec<_> = worker.update(|state| {
             let is_stopped = !can_call || state.is_closed() || state.is_stopped();
-            // The former owner may be running these very jobs, or have left them running on a worker that has yet to return.
-            let may_return = state.takeover.age() < worker.context.options().worker_timeout();
-            let is_elsewhere = |id| state.awaits_former_owner() || (may_return && state.delivery.hold().lists_any_redrive(id));
             // A letter that is stored after the retry has succeeded would make the job dead again.
             let may_add = |offer: &RetryOffer| {
                 !is_stopped
                     && !is_unserved(offer)
-                    && !is_elsewhere(offer.id)
+                    && !self.may_run_elsewhere(state, offer.id)
                     && !awaits_letter(state, offer.id)
                     && !is_outdated(state, offer)
             };
@@ -52,7 +49,10 @@ impl Commands<'_> {
                 progress => progress,
             };
             let progress: Vec<_> = offers.iter().map(progress_of).collect();
-            let untried = offers.iter().zip(&progress).filter(|(_, progress)| **progress == RetryProgress::Untried);
+            let untried = offers
+                .iter()
+                .zip(&progress)
+                .filter(|(_, progress)| matches!(progress, RetryProgress::Untried | RetryProgress::KeyWaits(_)));
             state.handle(Event::ResultsTaken(&untried.map(|(offer, _)| offer.id).collect::<Vec<_>>()));
             progress
         });
@@ -63,7 +63,25 @@ impl Commands<'_> {
         progress
     }
 
-    /// Follows the removal of these jobs' pending letters by a cancellation. Those that are in calls may still succeed.
+    /// The former owner may be running this very job, or have left it running on a worker that has yet to return.
+    fn may_run_elsewhere(&self, state: &WorkerState, id: MessageId) -> bool {
+        let may_return = state.takeover.age() < self.0.context.options().worker_timeout();
+        state.awaits_former_owner() || (may_return && state.delivery.hold().lists_any_redrive(id))
+    }
+
+    /// Keeps these retries from starting for a while. Returns for each whether it has succeeded, or may still do so.
+    pub fn stop_retries(&self, ids: &[MessageId]) -> Vec<bool> {
+        self.0.update(|state| {
+            state.handle(Event::RetriesWithdrawn { ids, interrupts: false });
+            let details = state.delivery.details();
+            let may_succeed = |id: &MessageId| {
+                details.is_redriving(*id) || details.redriven(*id) == Some(Ok(())) || self.may_run_elsewhere(state, *id)
+            };
+            ids.iter().map(may_succeed).collect()
+        })
+    }
+
+    /// Follows the removal of these jobs' pending letters by a cancellation.
     pub async fn withdraw_retries(&self, ids: &[MessageId]) {
         let worker = self.0;
         worker.update(|state| {
@@ -96,9 +114,9 @@ impl Commands<'_> {
         timeout(LETTER_PATIENCE, have_left).await.is_ok()
     }
 
-    /// Stores the partition's progress and waits, and returns whether a restart would know of them.
+    /// Stores the partition's progress and waits, and returns whether a restart would know of them. It writes only what has changed.
     pub async fn confirm(&self) -> bool {
-        keeper::confirm(self.0).await && progress::store_checkpoint(self.0).await
+        keeper::confirm(self.0).await && (self.0.state.checkpoint().is_clean() || progress::store_checkpoint(self.0).await)
     }
 }
 

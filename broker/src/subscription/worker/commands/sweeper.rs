@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Listing, Need, Occasion, Rows, Selection};
+use hqueue_delivery::{Action, Demand, Listing, Need, Occasion, Rows, Selection, Swept, Target};
 use hqueue_protocol::stored::StoredMessage;
 use tokio::time::{Instant, sleep};
 
+use super::Completed;
 use super::inventory::{Inventory, messages_of};
+use crate::subscription::report::StandingDoubt;
 use crate::subscription::worker::progress::keeper::{self, Keeper, PAGE_JOBS};
 use crate::subscription::worker::read::ahead;
 use crate::subscription::worker::state::WorkerState;
@@ -52,12 +54,13 @@ async fn run(worker: Arc<SubscriptionWorker>) {
     let mut backoff = BACKOFF.0;
     let mut passes = 0;
     let mut found = Found::Condemned;
+    let mut completed = Completed::default();
     while (found == Found::Condemned || (found == Found::Unreachable && passes == 1))
         && passes < MAX_PASSES
         && !worker.lock().is_closed()
     {
         if let Some(result) = pass(&worker).await {
-            found = result;
+            (found, completed) = result;
             passes += 1;
         } else {
             sleep(backoff).await;
@@ -65,38 +68,39 @@ async fn run(worker: Arc<SubscriptionWorker>) {
         }
     }
     // A selection may be forgotten once it is complete, after which only the record keeps its jobs from running.
-    let has_cancels = !worker.lock().delivery.details().cancels().is_empty();
-    let is_complete = found == Found::Nothing && (!has_cancels || keeper::confirm(&worker).await);
+    let is_reliable = found != Found::Condemned && (completed.cancels.is_empty() || keeper::confirm(&worker).await);
     worker.update(|state| {
         let sweeping = &mut state.commands.sweeping;
         sweeping.is_running = false;
-        sweeping.is_complete = is_complete && !sweeping.is_due;
+        if is_reliable {
+            sweeping.completed = completed;
+        }
     });
 }
 
 /// Returns `None` if it has to be repeated.
-async fn pass(worker: &Arc<SubscriptionWorker>) -> Option<Found> {
+async fn pass(worker: &Arc<SubscriptionWorker>) -> Option<(Found, Completed)> {
     // A condemned job is cancelled only for as long as its selection is kept.
-    let cancelled = pass_over(worker, |state| state.delivery.details().cancels(), Listing::Unfinished).await?;
-    let skipped = pass_over(worker, |state| state.delivery.details().skips(), Listing::Uncondemned).await?;
-    Some(cancelled.max(skipped))
+    let (cancelled, cancels) = pass_over(worker, |state| state.delivery.details().cancels(), Listing::Unfinished).await?;
+    let (skipped, skips) = pass_over(worker, |state| state.delivery.details().skips(), Listing::Uncondemned).await?;
+    Some((cancelled.max(skipped), Completed { skips, cancels }))
 }
 
+/// Also returns the selections of which it has found no job.
 async fn pass_over(
     worker: &Arc<SubscriptionWorker>,
     selections: fn(&WorkerState) -> &[Selection],
     listing: Listing,
-) -> Option<Found> {
-    let mut inventory = {
-        let state = worker.lock();
-        if selections(&state).is_empty() {
-            return Some(Found::Nothing);
-        }
-        Inventory::new(worker, &state, selections(&state).to_vec(), listing)
-    };
+) -> Option<(Found, Vec<Selection>)> {
+    let mut completed = selections(&worker.lock()).to_vec();
+    if completed.is_empty() {
+        return Some((Found::Nothing, completed));
+    }
+    let mut inventory = Inventory::new(worker, &worker.lock(), completed.clone(), listing);
     let mut found = Found::Nothing;
     while let Some(slices) = inventory.next().await {
         let jobs: Vec<_> = messages_of(&slices).collect();
+        completed.retain(|selection| !jobs.iter().any(|job| selection.matches(job)));
         for page in jobs.chunks(PAGE_JOBS) {
             found = found.max(sweep(worker, page, |_, _| ()).await?);
             if listing == Listing::Uncondemned {
@@ -105,10 +109,10 @@ async fn pass_over(
             }
         }
         if selections(&worker.lock()).is_empty() {
-            return Some(Found::Nothing);
+            return Some((Found::Nothing, Vec::new()));
         }
     }
-    inventory.is_exact().then_some(found)
+    inventory.is_exact().then_some((found, completed))
 }
 
 /// `on_swept` gets each job that needs no further round, while its lane is still in memory.
@@ -128,8 +132,7 @@ pub(super) async fn sweep(
     let mut found = Found::Unreachable;
     let mut left = jobs.to_vec();
     for _ in 0..MAX_ROUNDS {
-        let action = worker.update(|state| if state.is_closed() { None } else { state.poll(Demand::Sweep(&left)) });
-        let Some(Action::Swept(swept)) = action else { return None };
+        let swept = worker.update(|state| sweep_round(state, &left))?;
         if swept.has_condemned {
             found = Found::Condemned;
         }
@@ -146,4 +149,18 @@ pub(super) async fn sweep(
         keeper.load(Rows::Needed).await?;
     }
     is_collected.then_some(found)
+}
+
+/// Returns `None` if it has to be tried later.
+fn sweep_round(state: &mut WorkerState, jobs: &[StoredMessage<'_>]) -> Option<Swept> {
+    // A job that was released from its call may still succeed.
+    let is_awaited =
+        |job: &StoredMessage<'_>| state.takeover.doubt_about(job.id, state.delivery.hold()) == Some(StandingDoubt::Running);
+    if state.is_closed() || (state.delivery.hold().awaits_jobs() && jobs.iter().any(is_awaited)) {
+        return None;
+    }
+    let Some(Action::Swept(swept)) = state.poll(Demand::Sweep(jobs)) else { return None };
+    let running = swept.running.iter().flat_map(|id| state.delivery.running(Target::Message(*id)));
+    state.commands.sweeping.awaited_calls.extend(running.map(|job| job.call));
+    Some(swept)
 }

@@ -7,7 +7,7 @@
 //! trace, and finishes it with `Event::DeadLettered`. If that write takes long, the later jobs of its key go ahead. When an operator
 //! redrives the job and it succeeds, `removal` deletes the letter, even if the command has ended.
 //!
-//! `gate` lets the letters of several partitions share a sync. A message can also succeed after a seek back, so `replayed` lists those
+//! `gate` lets the letters of several partitions share a sync. A message can also succeed after a seek or a crash, so `replayed` lists those
 //! messages for `removal`. Three related things are elsewhere: whether a failure is the last (`fail/judge.rs` in `hqueue_delivery`), a
 //! letter's headers (`broker/src/catalog/letter_format.rs`), and the dead-letter queue itself (`broker/src/dead_letters/`).
 
@@ -43,6 +43,8 @@ pub struct Letters {
     /// The messages whose letters have yet to be removed. Without a history, only the tombstone tells these two kinds apart.
     accepted: ReplayedIds,
     cancelled: ReplayedIds,
+    /// The subscriber was found to have no letters, so no job has one from before this owner.
+    pub has_none_inherited: bool,
     /// The last write failed or is overdue.
     are_delayed: bool,
     /// The stack traces of the letters that are not stored yet.

@@ -105,7 +105,13 @@ async fn remove_replayed(worker: &Arc<SubscriptionWorker>, why: Resolution) -> R
     }
     let (ids, runs) = worker.lock().letters.resolved(why).page();
     if runs > 0 {
-        request(worker, &ids, why).await?;
+        let context = &worker.context;
+        // After a restart, every message of a backlog comes here. Most subscribers can be spared that.
+        if context.letters.may_have_any(&context.reporter.queue, &context.reporter.name).await {
+            request(worker, &ids, why).await?;
+        } else {
+            worker.lock().letters.has_none_inherited = true;
+        }
         worker.update(|state| {
             state.letters.resolved(why).remove_first(runs);
             // A retry would otherwise still run, and without its letter nobody could cancel it.

@@ -1,4 +1,4 @@
-//! The messages that have succeeded in a replay or were cancelled, until the dead letters that they may have are removed.
+//! The messages that have succeeded when they ran again or were cancelled, until the dead letters that they may have are removed.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;

@@ -419,6 +419,8 @@ final class FieldIds {
   static final int CHANGED_JOBS_CURSOR = 3;
   static final int CHANGED_JOBS_SET_ASIDE = 4;
   static final int CHANGED_JOBS_LEFT_OUT = 5;
+  static final int CHANGED_JOBS_KEPT_SCHEDULES = 6;
+  static final int CHANGED_JOBS_KEPT_DELAYED = 7;
 
   // TListedJob
   static final int LISTED_JOB_STATUS = 1;
