@@ -3,6 +3,7 @@
 mod eighth_release;
 mod fifth_release;
 mod fourth_release;
+mod letters;
 mod named_puts;
 mod opened;
 mod origins;

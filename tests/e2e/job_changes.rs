@@ -178,3 +178,40 @@ fn the_pages_of_each_state_have_each_job_once_and_in_order() {
         assert_eq!(listed(&broker, state, &format!("&key={}", text(&row["key"]))), [jobs[1].as_str()], "{state}");
     }
 }
+
+#[test]
+fn several_ids_are_changed_although_one_of_them_cannot_be() {
+    let (broker, hook) = start();
+    let [first, succeeded, last] =
+        [("dead", 0), ("succeeded", 0), ("dead", 1)].map(|(state, n)| job_in(&broker, "mail", state, n));
+    wait_for_letters(&broker, 2);
+    hook.repair();
+    let done = broker.run(&["retry", "q", &first, &succeeded, &last]);
+    assert!(done.code == Some(1) && done.to_string().contains(&format!("job {succeeded} was not retried")), "{done}");
+    for job in [&first, &last] {
+        reach(&broker, job, "succeeded");
+    }
+}
+
+#[test]
+fn a_selection_says_which_schedules_and_delayed_jobs_it_keeps() {
+    let (broker, hook) = start();
+    broker.subscribe("q", "other", &hook.receiver.url(), &[]);
+    job_in(&broker, "mail", "scheduled", 0);
+    run(&broker, "put q --topic mail --name weekly --every 168h weekly").text();
+    let cancel = |flags: &str| run(&broker, &format!("cancel q --task mail --yes --format json{flags}")).json();
+    assert_eq!(cancel(" --subscriber other"), json!({"jobs": 0, "exact": true, "kept_delayed": 1}));
+    assert_eq!(cancel(""), json!({"jobs": 1, "exact": true, "kept_schedules": 1}));
+}
+
+#[test]
+fn a_queue_that_has_only_celery_needs_no_subscriber() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    run(&broker, "add_subscriber q celery").text();
+    for value in ["queued", "scheduled"] {
+        assert_eq!(change(&broker, "cancel", &enqueue(&broker, "mail", value))["reason"], "cancelled");
+    }
+    enqueue(&broker, "report", "queued");
+    assert_eq!(run(&broker, "cancel q --task report --yes --format json").json()["jobs"], 1);
+}

@@ -1,10 +1,11 @@
 //! Cancelling, retrying and listing jobs through any broker.
 
 use hqueue_tests::cluster::SHORT;
-use hqueue_tests::job_changes::PendingChanges;
+use hqueue_tests::job_changes::{Hook, PendingChanges, enqueue, reach, wait_for_letters};
 use hqueue_tests::postgres::Postgres;
+use hqueue_tests::{Broker, PATIENCE, wait};
 
-use crate::cluster::{name, owners, start, wait_until_even};
+use crate::cluster::{name, owners, setup, start, wait_until_even};
 
 #[test]
 fn changes_through_another_broker_survive_the_owner() {
@@ -18,4 +19,32 @@ fn changes_through_another_broker_survive_the_owner() {
     brokers[owner].kill();
     changes.check_pending(&brokers[1 - owner]);
     changes.finish(&brokers[1 - owner]);
+}
+
+#[test]
+fn a_large_job_is_retried_although_another_broker_has_its_letter() {
+    let url = Postgres::shared_url();
+    let brokers = [(); 2].map(|()| {
+        let mut broker = Broker::prepared(setup(&url, "30s"));
+        broker.set_flags(vec!["--max-message-bytes".to_owned(), "16000000".to_owned()]);
+        broker.restart();
+        broker
+    });
+    let first = &brokers[0];
+    first.create("q", 1);
+    let hook = Hook::subscribe(first);
+    let value = format!("dead-{}", "x".repeat(13_000_000));
+    let large = first.run_with(&["put", "q", "--topic", "import", "--format", "json", "-"], value.as_bytes()).json();
+    let jobs = [large["job_id"].as_str().unwrap().to_owned(), enqueue(first, "import", "dead-small")];
+    wait_for_letters(first, 2);
+    first.run(&["balancer", "off"]).text();
+    for (queue, broker) in ["q", "q.dlq"].into_iter().zip(&brokers) {
+        first.run(&["move", queue, "0", &broker.address()]).text();
+        wait("the partition has moved", PATIENCE, || owners(first, queue) == Some(vec![name(broker)]));
+    }
+    hook.repair();
+    wait("the retry is stored", PATIENCE, || first.run(&["retry", "q", "--task", "import", "--yes"]).code == Some(0));
+    for job in &jobs {
+        reach(first, job, "succeeded");
+    }
 }

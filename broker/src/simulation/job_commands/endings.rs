@@ -5,10 +5,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hqueue_protocol::generated::TJobSelector;
 use hqueue_protocol::rpc;
+use hqueue_storage::delayed::GROUP_PUTS;
 use tokio::time::sleep;
 
 use super::cases::{MINUTE, PROMPTLY, await_status, lag, letters, pause_mail, put_dead, redrive, runs, start, unpause_mail};
-use super::job::{MAIL, Plan, REPORT};
+use super::job::{MAIL, NEXT_DAY_MS, Plan, REPORT};
 use super::operator::{cancel, cancel_selection, retry};
 use super::rules::CANCELLED;
 use super::scene::Scene;
@@ -77,6 +78,36 @@ fn a_cancel_leaves_a_job_that_has_just_died_after_a_crash() {
         scene.start_workers();
         sleep(MINUTE).await;
         assert_eq!((scene.status(job).await, letters(&scene).await), ("dead".to_owned(), 1));
+    });
+}
+
+#[test]
+fn a_cancel_in_several_calls_takes_the_jobs_of_its_first_call_wherever_they_are_by_then() {
+    simulate(seeds(1), async || {
+        let (scene, brokers) = Scene::start(1, 1).await;
+        let delayed = |task, delay_ms| Plan { delay_ms: Some(delay_ms), ..Plan::of(task) };
+        // These fill the first round of the search.
+        for _ in 0..GROUP_PUTS / 32 {
+            join_all((0..32).map(|_| scene.put(delayed(REPORT, 60_000)))).await;
+        }
+        let earlier = [
+            scene.put(Plan::of(MAIL)).await,
+            scene.put(delayed(MAIL, 70_000)).await,
+            scene.put(delayed(MAIL, NEXT_DAY_MS)).await,
+        ];
+        let call = async |cursor| {
+            let selector = TJobSelector::new(Vec::from(MAIL), None);
+            let args = rpc::CancelJobsArgs { queue_name: "q".into(), subscriber: Vec::new(), selector, cursor, dry_run: false };
+            scene.cluster.call::<rpc::CancelJobs>(args).await.cursor
+        };
+        brokers.iter().for_each(|broker| broker.host.database.begin(Duration::from_secs(6)));
+        let cursor = call(String::new()).await.expect("the search has run out of time");
+        let later =
+            [scene.put(Plan::of(MAIL)).await, scene.put(delayed(MAIL, 1000)).await, scene.put(delayed(MAIL, NEXT_DAY_MS)).await];
+        sleep(2 * MINUTE).await;
+        assert_eq!(call(cursor).await, None);
+        assert_eq!(join_all(earlier.map(|job| scene.status(job))).await, [CANCELLED; 3]);
+        assert_eq!(join_all(later.map(|job| scene.status(job))).await, ["queued/no_worker", "queued/no_worker", "scheduled"]);
     });
 }
 

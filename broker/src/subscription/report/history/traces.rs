@@ -56,7 +56,10 @@ impl<'a> Traces<'a> {
             let is_ending = !matches!(entry.what, What::Skipped { by, .. } if by != Mover::Cancel);
             (*trace != Trace::Failed, is_ending, entry.order)
         };
-        Ok(traces.max_by_key(rank).map(|(trace, _)| trace))
+        // Nor does cancelling a replay undo a success.
+        let uncancelled = traces.clone().filter(|(_, entry)| !matches!(entry.what, What::Skipped { by: Mover::Cancel, .. }));
+        let success = uncancelled.max_by_key(rank).filter(|(trace, _)| *trace == Trace::Consumed);
+        Ok(success.or_else(|| traces.max_by_key(rank)).map(|(trace, _)| trace))
     }
 
     /// The end and the first message of each call that has delivered one of these messages, and that one.
