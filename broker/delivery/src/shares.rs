@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use self::bid::Receipt;
 pub use self::bid::{Bid, LastBid, Supply};
-use self::ledger::Ledger;
+use self::ledger::{GrantedTurn, Ledger};
 use crate::tasks::{Grant, Share, TaskList};
 
 /// A partition prepares one call at a time, and free slots are kept for its next ones for this long. That covers a cold read, and is
@@ -71,6 +71,7 @@ struct Bidder {
     /// It gets to complete its bid, and has to yield, at most once for each value of the clock. So some partition always makes a call.
     looked_at: Option<u64>,
     yielded_at: Option<u64>,
+    last_turn: Option<GrantedTurn>,
 }
 
 impl Shares {
@@ -155,9 +156,16 @@ impl Shares {
             return Decision::Await(other);
         }
         let Some(best) = best else { return Decision::Call(None) };
-        self.ledger.grant(best);
+        self.bidders.entry(partition).or_default().last_turn = Some(self.ledger.grant(best));
         let partitions = u32::try_from(self.bidders.len()).unwrap_or(u32::MAX);
         Decision::Call(Some(Grant { share: best.offer.share, partitions }))
+    }
+
+    /// Undoes a partition's last grant, for which it could make no call. It has to withdraw next, or it would be picked again at once.
+    pub fn give_back(&mut self, partition: i16) {
+        if let Some(turn) = self.bidders.get_mut(&partition).and_then(|bidder| bidder.last_turn.take()) {
+            self.ledger.give_back(turn);
+        }
     }
 
     /// Until when slots are kept for a partition that is preparing a call.

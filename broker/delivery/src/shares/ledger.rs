@@ -35,6 +35,15 @@ pub(super) struct Ranked {
     pub(super) offer: ShareOffer,
 }
 
+/// A turn that has been granted, and what the share's account said before it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct GrantedTurn {
+    share: Share,
+    clock: u64,
+    previous_turn: u64,
+    previous_fresh_turns: u8,
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     load: u32,
@@ -92,14 +101,28 @@ impl Ledger {
         self.change(share, |account| account.rank.load -= 1);
     }
 
-    pub(super) fn grant(&mut self, granted: Ranked) {
+    pub(super) fn grant(&mut self, granted: Ranked) -> GrantedTurn {
         self.clock += 1;
         let clock = self.clock;
-        self.change(granted.offer.share, |account| {
+        let share = granted.offer.share;
+        self.change(share, |account| {
+            let turn =
+                GrantedTurn { share, clock, previous_turn: account.rank.last_turn, previous_fresh_turns: account.fresh_turns };
             account.rank.last_turn = clock;
             account.fresh_turns = if granted.offer.is_fresh { account.fresh_turns.saturating_add(1) } else { 0 };
             if let Some(entry) = account.entry_mut(granted.partition) {
                 entry.since = clock;
+            }
+            turn
+        })
+    }
+
+    /// Returns the share to its place, unless it has had another turn since.
+    pub(super) fn give_back(&mut self, turn: GrantedTurn) {
+        self.change(turn.share, |account| {
+            if account.rank.last_turn == turn.clock {
+                account.rank.last_turn = turn.previous_turn;
+                account.fresh_turns = turn.previous_fresh_turns;
             }
         });
     }
@@ -150,11 +173,11 @@ impl Ledger {
             .flat_map(move |account| account.entries.iter().map(move |entry| account.rank(share, *entry)))
     }
 
-    fn change(&mut self, share: Share, change: impl FnOnce(&mut ShareUsage)) {
+    fn change<T>(&mut self, share: Share, change: impl FnOnce(&mut ShareUsage) -> T) -> T {
         let account = self.accounts.entry(share).or_default();
         let listing = |account: &ShareUsage| (!account.entries.is_empty()).then_some((account.rank, share));
         let old = listing(account);
-        change(account);
+        let result = change(account);
         let new = listing(account);
         if old != new {
             if let Some(old) = old {
@@ -162,6 +185,7 @@ impl Ledger {
             }
             self.ranking.extend(new);
         }
+        result
     }
 }
 

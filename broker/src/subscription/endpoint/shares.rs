@@ -39,6 +39,10 @@ impl CallShares {
         shares.decide(partition, tasks, free_slots, now)
     }
 
+    pub fn give_back(&self, partition: i16) {
+        self.shares.lock().give_back(partition);
+    }
+
     pub fn count(self: &Arc<Self>, share: Share) -> CountedCall {
         self.shares.lock().begin_call(share);
         CountedCall { owner: Arc::clone(self), share }

@@ -87,7 +87,12 @@ impl Progress {
         let tasks = slot.tasks.as_deref();
         let wall_ms = tasks.map(|_| context.store.now()).filter(|now| !is_doubted(now)).map(|now| now.earliest_ms);
         let recipient = Recipient { tasks, wall_ms, replayed: state.checkpoint.past().replayed, grant: self.grant };
-        state.poll_at(Demand::Call { capacity, can_read, recipient }, now).ok_or(NoBatch::Passed)
+        let action = state.poll_at(Demand::Call { capacity, can_read, recipient }, now);
+        // Asking for a call can begin a hold, as when the first one has to wait for the epoch to be stored. The task keeps its turn.
+        if action.is_none() && self.grant.is_some() && state.delivery.is_held() {
+            context.group().shares.give_back(worker.partition());
+        }
+        action.ok_or(NoBatch::Passed)
     }
 }
 
