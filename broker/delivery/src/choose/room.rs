@@ -16,6 +16,8 @@ use crate::record::{self, Record};
 
 /// Reading may exceed the memory by this many messages if nothing can be evicted, so that delivery never stops for lack of it.
 const MIN_READ: usize = 8;
+/// A read that only has to show whether there is a backlog. It covers a trickle of jobs, and takes little of the memory for passing one.
+const SHORT_READ: u32 = 8;
 /// Messages that are skipped or given up are read this many at a time, however small the batches are.
 const BULK_READ: u32 = 1000;
 /// Even with the longest key, the lanes that one call detaches then add little more than a megabyte to a write.
@@ -113,7 +115,14 @@ impl Room<'_> {
         let wanted = if is_passing { self.policy.window } else { self.policy.window.saturating_sub(quiet) };
         let wanted = wanted.min(self.left(is_passing));
         let window = u32::try_from(self.allowance / 2 / LANE_BYTES).unwrap_or(u32::MAX).min(self.policy.window);
-        if can_send && wanted < window / 8 { 0 } else { wanted }
+        let is_small = wanted < (window / 8).max(1);
+        if can_send && is_small { self.wanted_to_notice_backlog() } else { wanted }
+    }
+
+    /// With little memory, the quiet lanes fill their half before they are enough to count as a backlog. Nothing would then pass them.
+    /// A short read either finds all later messages, or leaves some unread, which counts as a backlog too.
+    fn wanted_to_notice_backlog(&self) -> u32 {
+        if self.cursor.awaits_backlog(self.lanes) { self.left(true).min(SHORT_READ) } else { 0 }
     }
 
     /// How many messages to read because they have been given up. Each read waits for the letters of the previous one.

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use super::intake::{CACHED_CALLS, Intake, NEAR_MESSAGES, push_run, split};
 use super::overflow::{self, Origin, Overflow};
-use super::passing::BacklogWatch;
+use super::passing::{BacklogWatch, has_several_tasks};
 use super::restored::{Fate, Restored};
 use crate::chunk::{Chunk, Position};
 use crate::fail::poison::condemn;
@@ -141,6 +141,11 @@ impl Cursor {
     /// Set while keyed messages are piling up, so that a quiet key may be stored after them.
     pub fn backlog(&self) -> Option<&BacklogWatch> {
         self.backlog.as_deref()
+    }
+
+    /// Whether reading would pass a backlog, but has seen none.
+    pub fn awaits_backlog(&self, lanes: &Lanes) -> bool {
+        self.backlog.is_none() && has_several_tasks(lanes)
     }
 
     pub fn forget_backlog(&mut self) {

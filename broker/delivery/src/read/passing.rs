@@ -92,11 +92,14 @@ impl BacklogWatch {
 
     /// From when reading passes the backlog, unless the subscriber speeds up.
     pub fn passes_from(&self, lanes: &Lanes) -> Option<Instant> {
-        let has_tasks = lanes.roster().known.as_ref().is_some_and(|tasks| tasks.len() > 1);
-        (has_tasks || self.do_keys_return()).then_some(self.fast_until)
+        (has_several_tasks(lanes) || self.do_keys_return()).then_some(self.fast_until)
     }
 
     const fn do_keys_return(&self) -> bool {
         self.returned >= SAMPLE / 4
     }
+}
+
+pub(super) fn has_several_tasks(lanes: &Lanes) -> bool {
+    lanes.roster().known.as_ref().is_some_and(|tasks| tasks.len() > 1)
 }
