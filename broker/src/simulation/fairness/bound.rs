@@ -117,17 +117,17 @@ fn starts_by_task(run: &Workload, starts: impl IntoIterator<Item = Option<Durati
     by_task
 }
 
+/// Jobs without a key wait as one key in each partition. So two that are left in two partitions are each their key's only job.
 fn late_key(run: &Workload) -> Option<Violation> {
-    let all = waits(run, |key| key.partition(run.partitions));
-    let partitioned = waits(&with_keyless_partitioned(run), |key| match key {
-        Key::Keyless(number) => i16::try_from(number % usize::from(run.partitions)).ok(),
-        Key::Customer(_) => key.partition(run.partitions),
+    let all = waits(&with_keyless_partitioned(run), |key| match key {
+        Key::Keyless(number) => i16::try_from(number % usize::from(run.partitions)).unwrap(),
+        Key::Customer(_) => key.partition(run.partitions).unwrap(),
     });
     all.iter().find_map(|(&wait, keys)| {
         let actual_turns = wait.actual_turns(run);
         // One turn for each slot takes the time of one job.
         let beyond_one_job = actual_turns.checked_sub(run.slots())?;
-        let ideal_turns = wait.ideal_turns(run, &all).max(wait.ideal_turns(run, &partitioned));
+        let ideal_turns = wait.ideal_turns(run, &all);
         let is_late = beyond_one_job > ideal_turns * FACTOR as usize;
         is_late.then_some(Violation::LateKey { key: keys[0], wait, ideal_turns, actual_turns })
     })

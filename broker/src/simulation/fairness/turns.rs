@@ -20,8 +20,7 @@ pub(super) struct Wait {
     from: Duration,
     to: Duration,
     task: usize,
-    /// `None` for jobs without a key, which are in every partition.
-    partition: Option<i16>,
+    partition: i16,
     was_idle: bool,
     /// The broker treats a key's only waiting job like a newcomer's, even if the key has just had a turn.
     is_only_job: bool,
@@ -30,7 +29,7 @@ pub(super) struct Wait {
 /// All waits of a finished run, each with the keys that had it. The unserved keys of a burst have the same one.
 pub(super) type Waits = BTreeMap<Wait, Vec<Key>>;
 
-pub(super) fn waits(run: &Workload, partition_of: impl Fn(Key) -> Option<i16>) -> Waits {
+pub(super) fn waits(run: &Workload, partition_of: impl Fn(Key) -> i16) -> Waits {
     let mut by_key = BTreeMap::<Key, Vec<&Job>>::new();
     for job in &run.jobs {
         by_key.entry(job.key).or_default().push(job);
@@ -69,13 +68,9 @@ impl Wait {
     /// Partitions take turns however many keys they have, so each of them counts as at least as crowded as the key's own.
     pub(super) fn ideal_turns(&self, run: &Workload, all: &Waits) -> usize {
         let rivals = all.iter().filter(|(other, _)| other.task == self.task && other.from < self.to && self.from < other.to);
-        let neighbours = rivals.clone().filter(|(other, _)| self.shares_partition_with(other));
+        let neighbours = rivals.clone().filter(|(other, _)| other.partition == self.partition);
         let has_one_task = run.jobs.iter().all(|job| run.task_of(job) == self.task);
         self.turns_among(rivals, false).max(self.turns_among(neighbours, has_one_task) * usize::from(run.partitions))
-    }
-
-    fn shares_partition_with(&self, other: &Self) -> bool {
-        self.partition.zip(other.partition).is_none_or(|(own, other)| own == other)
     }
 
     const fn is_newcomer(&self) -> bool {
