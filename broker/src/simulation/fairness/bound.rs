@@ -18,6 +18,8 @@ const ROUND_TRIP: Duration = Duration::from_millis(5);
 /// The ideal shares are computed this often in the time of a job, so that a brief claim does not pass for a lasting one.
 const SAMPLES: u32 = 3;
 
+type StartsByTask = BTreeMap<usize, Vec<Duration>>;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Party {
     Task(usize),
@@ -78,17 +80,21 @@ fn late_task(run: &Workload) -> Option<Violation> {
     let run = as_offered_to_tasks(run);
     // The slowest pace is not the worst for every task, because the pace decides which backlogs meet.
     let paces: [fn(&Job) -> Duration; 2] = [|job| job.length, |job| job.length.max(TURN) * FACTOR];
-    let ideals = paces.map(|length| starts_by_task(&run, ideal::starts(&run, length)));
+    let ideals = |last_in_ties| paces.map(|length| starts_by_task(&run, ideal::starts(&run, length, last_in_ties)));
     let allowance = longest_job(&run) * LONGEST_JOBS + REACTION;
-    for (task, starts) in starts_by_task(&run, run.jobs.iter().map(|job| job.start)) {
-        for (started, actual) in starts.into_iter().enumerate() {
-            let allowed = ideals.iter().map(|ideal| ideal[&task][started]).max().unwrap() + allowance;
-            if actual > allowed {
-                return Some(Violation::LateTask { task, started, allowed, actual });
-            }
-        }
-    }
-    None
+    let in_order_of_numbers = ideals(None);
+    starts_by_task(&run, run.jobs.iter().map(|job| job.start)).into_iter().find_map(|(task, starts)| {
+        let late_start = |ideals: &[StartsByTask]| {
+            starts.iter().enumerate().find_map(|(started, &actual)| {
+                let allowed = ideals.iter().map(|ideal| ideal[&task][started]).max().unwrap() + allowance;
+                (actual > allowed).then_some(Violation::LateTask { task, started, allowed, actual })
+            })
+        };
+        // A task's number means nothing to the broker, so any task may be the last to get its first turn. Computing that schedule
+        // for every task would be slow, so the usual one comes first.
+        late_start(&in_order_of_numbers)?;
+        late_start(&ideals(Some(task)))
+    })
 }
 
 /// Postpones each job's arrival until its key's earlier jobs of other tasks have started. That wait is the key's, and not the task's.
@@ -108,8 +114,8 @@ fn as_offered_to_tasks(run: &Workload) -> Workload {
 }
 
 /// Each task's starts in ascending order. A job that has not started counts as starting at the end of the run.
-fn starts_by_task(run: &Workload, starts: impl IntoIterator<Item = Option<Duration>>) -> BTreeMap<usize, Vec<Duration>> {
-    let mut by_task = BTreeMap::<usize, Vec<Duration>>::new();
+fn starts_by_task(run: &Workload, starts: impl IntoIterator<Item = Option<Duration>>) -> StartsByTask {
+    let mut by_task = StartsByTask::new();
     for (job, start) in run.jobs.iter().zip(starts) {
         by_task.entry(run.task_of(job)).or_default().push(start.unwrap_or(run.end));
     }

@@ -34,6 +34,8 @@ struct Scheduler<'a> {
     tasks: BTreeMap<usize, Task>,
     keys: BTreeMap<Key, KeyState>,
     turns: usize,
+    /// The tasks that have had no turn yet are tied. They go in the order of their numbers, except that this one goes last.
+    last_in_ties: Option<usize>,
 }
 
 impl Task {
@@ -61,7 +63,7 @@ impl Task {
 
 impl<'a> Scheduler<'a> {
     const fn new(workload: &'a Workload) -> Self {
-        Self { workload, tasks: BTreeMap::new(), keys: BTreeMap::new(), turns: 0 }
+        Self { workload, tasks: BTreeMap::new(), keys: BTreeMap::new(), turns: 0, last_in_ties: None }
     }
 
     fn task_of(&mut self, job: usize) -> &mut Task {
@@ -88,8 +90,10 @@ impl<'a> Scheduler<'a> {
 
     /// Gives out a free slot.
     fn start_next(&mut self) -> Option<usize> {
-        let offers = self.tasks.values_mut().filter_map(|task| Some((task.next_key(&self.keys)?, task)));
-        let ((_, position), task) = offers.min_by_key(|((of_key, _), task)| (task.running.max(*of_key), task.last_turn))?;
+        let offers = self.tasks.iter_mut().filter_map(|(number, task)| Some((task.next_key(&self.keys)?, *number, task)));
+        let ((_, position), _, task) = offers.min_by_key(|((of_key, _), number, task)| {
+            (task.running.max(*of_key), task.last_turn, self.last_in_ties == Some(*number))
+        })?;
         self.turns += 1;
         task.last_turn = self.turns;
         task.running += 1;
@@ -114,8 +118,12 @@ impl<'a> Scheduler<'a> {
 }
 
 /// When each job starts if it takes the time that `length` gives. `None` stands for a time after the end of the run.
-pub(super) fn starts(workload: &Workload, length: impl Fn(&Job) -> Duration) -> Vec<Option<Duration>> {
-    let mut scheduler = Scheduler::new(workload);
+pub(super) fn starts(
+    workload: &Workload,
+    length: impl Fn(&Job) -> Duration,
+    last_in_ties: Option<usize>,
+) -> Vec<Option<Duration>> {
+    let mut scheduler = Scheduler { last_in_ties, ..Scheduler::new(workload) };
     let mut starts = vec![None; workload.jobs.len()];
     let mut arrivals = workload.jobs.iter().map(|job| job.arrival).zip(0..).peekable();
     let mut ends = BTreeSet::new();
