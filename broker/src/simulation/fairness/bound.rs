@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::ideal;
+use super::ideal::{self, KeyOrder};
 use super::idle::longest_idle_period;
 use super::turns::{Wait, waits};
 use super::workload::{Consumers, Job, Key, REACTION, TURN, Workload};
@@ -143,7 +143,7 @@ fn late_key(run: &Workload) -> Option<Violation> {
 fn small_share(run: &Workload) -> Option<Violation> {
     let settling = longest_job(run) + REACTION;
     let times = (0..).map(|number| settling * number / SAMPLES).take_while(|time| *time <= run.end);
-    let samples: Vec<_> = times.map(|time| (time, ideal_shares(run, time))).collect();
+    let samples: Vec<_> = times.map(|time| (time, ideal_shares(run, time, KeyOrder::OldestFirst))).collect();
     for window in samples.windows(3 * SAMPLES as usize + 1) {
         let (began, first_shares) = &window[0];
         let period = *began + settling..*began + settling * 3;
@@ -155,7 +155,10 @@ fn small_share(run: &Workload) -> Option<Violation> {
                 continue;
             }
             let actual = slots_held(run.jobs.iter().filter(|job| parties(run, job).contains(&party)), period.start, period.end);
-            if actual < f64::from(certain) / f64::from(FACTOR) {
+            let is_too_little_for = |due: u32| actual < f64::from(due) / f64::from(FACTOR);
+            // A key that wins a tie can reach its later jobs in other tasks, and so gain several slots. Those are not certain either.
+            let after_lost_ties = |time| ideal_shares(run, time, KeyOrder::NewestFirst).get(&party).copied().unwrap_or(0);
+            if is_too_little_for(certain) && window.iter().all(|(time, _)| is_too_little_for(after_lost_ties(*time))) {
                 return Some(Violation::SmallShare { party, period, ideal, actual });
             }
         }
@@ -164,11 +167,11 @@ fn small_share(run: &Workload) -> Option<Violation> {
 }
 
 /// How the ideal scheduler divides all slots among the jobs that the broker has not finished at this time.
-fn ideal_shares(run: &Workload, time: Duration) -> BTreeMap<Party, u32> {
+fn ideal_shares(run: &Workload, time: Duration, order: KeyOrder) -> BTreeMap<Party, u32> {
     let is_unfinished = |job: &Job| job.arrival <= time && job.start.is_none_or(|start| start + job.length > time);
     let [mut shares, partitioned] = [run, &with_keyless_partitioned(run)].map(|workload| {
         let mut shares = BTreeMap::<Party, u32>::new();
-        for party in ideal::allot(workload, is_unfinished).into_iter().flat_map(|job| parties(run, &run.jobs[job])) {
+        for party in ideal::allot(workload, is_unfinished, order).into_iter().flat_map(|job| parties(run, &run.jobs[job])) {
             *shares.entry(party).or_default() += 1;
         }
         shares

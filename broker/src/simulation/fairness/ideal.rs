@@ -28,6 +28,13 @@ struct Task {
     last_turn: usize,
 }
 
+/// Which of a task's keys goes first, if none of them has a running job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyOrder {
+    OldestFirst,
+    NewestFirst,
+}
+
 /// Jobs are named by their index in the workload.
 struct Scheduler<'a> {
     workload: &'a Workload,
@@ -147,10 +154,15 @@ pub(super) fn starts(
 }
 
 /// Those of the `waiting` jobs that get a slot if all slots are free.
-pub(super) fn allot(workload: &Workload, waiting: impl Fn(&Job) -> bool) -> Vec<usize> {
+pub(super) fn allot(workload: &Workload, waiting: impl Fn(&Job) -> bool, order: KeyOrder) -> Vec<usize> {
     let mut scheduler = Scheduler::new(workload);
     for (index, _) in workload.jobs.iter().enumerate().filter(|(_, job)| waiting(job)) {
         scheduler.add(index);
+    }
+    if order == KeyOrder::NewestFirst {
+        for task in scheduler.tasks.values_mut() {
+            task.newcomers.make_contiguous().reverse();
+        }
     }
     (0..workload.slots()).map_while(|_| scheduler.start_next()).collect()
 }
