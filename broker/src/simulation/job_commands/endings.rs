@@ -107,7 +107,7 @@ fn a_cancel_in_several_calls_takes_the_jobs_of_its_first_call_wherever_they_are_
         sleep(2 * MINUTE).await;
         assert_eq!(call(cursor).await, None);
         assert_eq!(join_all(earlier.map(|job| scene.status(job))).await, [CANCELLED; 3]);
-        assert_eq!(join_all(later.map(|job| scene.status(job))).await, ["queued/no_worker", "queued/no_worker", "scheduled"]);
+        assert_eq!(join_all(later.map(|job| scene.status(job))).await, ["queued/no_endpoint", "queued/no_endpoint", "scheduled"]);
     });
 }
 
