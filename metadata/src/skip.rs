@@ -23,10 +23,17 @@ pub(crate) struct SkipFields {
     topic: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
-    #[serde(default)]
-    to: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    released_below: Option<u64>,
+    to: Option<String>,
+    /// Takes the place of `to`, so that a broker that does not know this limit ignores the entry instead of matching more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    released: Option<ReleasedFields>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ReleasedFields {
+    to: String,
+    below: u64,
 }
 
 impl PendingSkip {
@@ -42,16 +49,19 @@ impl SkipFields {
         Self {
             topic: skip.topic.map(text),
             key: skip.key.map(text),
-            to: skip.to.to_string(),
-            released_below: skip.released_below,
+            to: skip.released_below.is_none().then(|| skip.to.to_string()),
+            released: skip.released_below.map(|below| ReleasedFields { to: skip.to.to_string(), below }),
         }
     }
 
     /// An invalid entry is ignored, because it could otherwise match more than the command did.
     pub(crate) fn parse(&self) -> Option<PendingSkip> {
         let hash = |text: Option<&str>| text.map(|text| u64::from_str_radix(text, 16)).transpose().ok();
-        let skip = PendingSkip::new(hash(self.topic.as_deref())?, hash(self.key.as_deref())?, self.to.parse().ok()?);
-        (skip.topic.is_some() || skip.key.is_some()).then_some(PendingSkip { released_below: self.released_below, ..skip })
+        let released = self.released.as_ref();
+        let to = released.map(|released| &released.to).or(self.to.as_ref())?.parse().ok()?;
+        let skip = PendingSkip::new(hash(self.topic.as_deref())?, hash(self.key.as_deref())?, to);
+        let released_below = released.map(|released| released.below);
+        (skip.topic.is_some() || skip.key.is_some()).then_some(PendingSkip { released_below, ..skip })
     }
 }
 
@@ -84,7 +94,7 @@ mod tests {
         let cancel = PendingSkip { released_below: Some(40), ..PendingSkip::new(None, Some(1), MessageId::new(7, 1)) };
         let progress = Progress { cancels: vec![cancel], ..Progress::default() };
         let (payload, _) = progress.to_payload(Checkpoint::at(MessageId::MIN), usize::MAX);
-        assert!(payload.ends_with(br#""cancels":[{"key":"1","to":"7:1","released_below":40}]}"#));
+        assert!(payload.ends_with(br#""cancels":[{"key":"1","released":{"to":"7:1","below":40}}]}"#));
         assert_eq!(Progress::from_payload(&payload, MessageId::MIN), progress);
     }
 

@@ -60,6 +60,12 @@ pub async fn ask<Q: Question>(peer: &Peer, question: Q) -> Result<Q::Answer, Ref
     serde_json::from_str(&json).map_err(Refusal::failed)
 }
 
+/// The answers of the other brokers that know the question. Fails unless each of them answers.
+pub async fn ask_each<Q: Question>(router: &Router, question: Q) -> Result<Vec<Q::Answer>, Refusal> {
+    let answers = router.gather::<JsonCall<Q>>(&JsonArgs(question), BROADCAST_TIMEOUT).await?;
+    answers.iter().map(|json| serde_json::from_str(json).map_err(Refusal::failed)).collect()
+}
+
 /// The answers of the other brokers, and a warning for each that gave none.
 pub async fn ask_all<Q: Question>(router: &Router, question: Q) -> (Vec<Q::Answer>, Vec<String>) {
     ask_all_within(router, question, BROADCAST_TIMEOUT).await

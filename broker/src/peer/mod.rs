@@ -13,6 +13,6 @@ mod routing;
 
 pub use self::client::{Peer, PeerError};
 pub use self::evidence::OtherOwners;
-pub use self::json_call::{JsonArgs, JsonCall, ask, ask_all, ask_all_within};
+pub use self::json_call::{JsonArgs, JsonCall, ask, ask_all, ask_all_within, ask_each};
 pub use self::registration_args::RegistrationArgs;
 pub use self::routing::{Access, CLAIM_TIMEOUT, Origin, Route, Router, SETTLE_TIMEOUT, not_owner};

@@ -227,6 +227,20 @@ impl Router {
         results
     }
 
+    /// Returns the results of the other live brokers that have the method. Fails unless each of them answers.
+    pub async fn gather<M: Method>(&self, args: &M::Args, timeout: Duration) -> Result<Vec<M::Success>, Refusal> {
+        let replies = self.send_to_all(M::owner_name_for(args), M::encode_args(Protocol::Binary, args).into(), timeout).await;
+        let mut results = Vec::new();
+        for (name, reply) in replies {
+            match reply.and_then(|body| decode::<M>(&name, &body)) {
+                Ok(result) => results.push(result),
+                Err(error) if error.is_unknown_method() => {}
+                Err(error) => return Err(PeerError::new(&name, error).refusal),
+            }
+        }
+        Ok(results)
+    }
+
     fn send_to_all(
         &self,
         method: &'static str,

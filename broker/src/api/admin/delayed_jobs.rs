@@ -22,7 +22,7 @@ use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
 use crate::delayed::Listed;
 use crate::peer::calls::{CancelOwnedPuts, DelayedSearch, ReadNextSequences, SearchDelayed, Sequences};
-use crate::peer::{Access, JsonArgs, ask, ask_all, not_owner};
+use crate::peer::{Access, JsonArgs, ask, ask_each, not_owner};
 use crate::refusal::Refusal;
 use crate::wire::{to_i32, to_i64};
 
@@ -151,12 +151,13 @@ impl DelayedJobs {
         Ok(TCancelledJobs::new(messages, schedules, mixed, search.into_cursor()))
     }
 
-    /// Where the puts begin that are made from now on. The partitions of a broker that does not answer are missing.
+    /// Where the puts begin that are made from now on. The partitions of a broker that is too old to know the question are missing.
     pub async fn next_sequences(&self, context: RequestContext, queue: &Queue) -> Result<Sequences, Refusal> {
         let question = ReadNextSequences { queue: queue.name.to_string() };
-        let (local, (remote, _)) =
-            tokio::join!(self.next_sequences_local(context, question.clone()), ask_all(&self.broker.router, question));
-        Ok(remote.into_iter().flatten().chain(local?).collect())
+        let (local, remote) =
+            tokio::join!(self.next_sequences_local(context, question.clone()), ask_each(&self.broker.router, question));
+        self.broker.router.check_online(queue, &queue.partitions_or_all(&[]), "not all delayed messages can be searched")?;
+        Ok(remote?.into_iter().flatten().chain(local?).collect())
     }
 
     pub async fn next_sequences_local(&self, _: RequestContext, question: ReadNextSequences) -> Result<Sequences, Refusal> {
