@@ -63,6 +63,30 @@ fn cancelled(stream: &mut Stream, count: usize) -> Vec<i64> {
     ids
 }
 
+/// Runs `command` while a worker confirms the cancellation of `count` pushes, by answering the health check that follows each.
+/// Returns the command's answer and those pushes, in ascending order.
+fn confirmed(stream: &mut Stream, count: usize, command: impl FnOnce() -> Value) -> (Value, Vec<i64>) {
+    thread::scope(|scope| {
+        let worker = scope.spawn(|| {
+            let began = Instant::now();
+            let (mut ids, mut checks) = (Vec::new(), 0);
+            while checks < count || ids.len() < count {
+                assert!(began.elapsed() < PATIENCE, "only {ids:?} are cancelled, with {checks} health checks");
+                let frame = stream.read().unwrap();
+                ids.extend(frame.cancelled.unwrap_or_default());
+                for check in frame.pushes.unwrap_or_default() {
+                    assert!(pushed(&check).is_empty(), "a message came before the confirmation");
+                    stream.answer(&check);
+                    checks = ids.len().min(checks + 1);
+                }
+            }
+            ids.sort_unstable();
+            ids
+        });
+        (command(), worker.join().unwrap())
+    })
+}
+
 #[test]
 fn a_running_job_is_cancelled_and_its_key_goes_on() {
     for is_worker in [true, false] {
@@ -75,8 +99,9 @@ fn a_running_job_is_cancelled_and_its_key_goes_on() {
         assert_eq!(run(&broker, &format!("{command} --dry-run")).text(), preview);
         run(&broker, &command).refused(2, &["--yes"]);
 
-        assert_eq!(interrupt(&broker, ids[0]), result(1, 1));
-        assert_eq!(cancelled(&mut stream, 1), [hung.push_i_d.unwrap()]);
+        let command = || interrupt(&broker, ids[0]);
+        let stopped = if is_worker { confirmed(&mut stream, 1, command) } else { (command(), cancelled(&mut stream, 1)) };
+        assert_eq!(stopped, (result(1, 1), vec![hung.push_i_d.unwrap()]));
         let next = stream.pushes().remove(0);
         assert_eq!((pushed(&next), next.attempt), (vec!["next"], Some(1)));
         stream.answer(&next);
@@ -120,7 +145,8 @@ fn the_other_messages_of_a_batch_come_again_without_an_attempt() {
         }
         stream.answer(&push);
     };
-    assert_eq!(interrupt(&broker, batch.messages.unwrap()[1].id.as_ref().unwrap().into()), result(1, 1));
+    let id = batch.messages.unwrap()[1].id.as_ref().unwrap().into();
+    assert_eq!(confirmed(&mut stream, 1, || interrupt(&broker, id)).0, result(1, 1));
     let mut again = String::new();
     while !again.ends_with('c') {
         let push = stream.pushes().remove(0);
@@ -143,8 +169,8 @@ fn all_jobs_of_a_parallel_key_are_cancelled_and_no_others() {
     while running.len() < 2 {
         running.extend(stream.pushes().iter().filter_map(|push| push.push_i_d));
     }
-    assert_eq!(Http::new(&broker).post(INTERRUPT, json!({"key": "acme"})), result(5, 2));
-    assert_eq!(cancelled(&mut stream, 2), running);
+    let stopped = confirmed(&mut stream, 2, || Http::new(&broker).post(INTERRUPT, json!({"key": "acme"})));
+    assert_eq!(stopped, (result(5, 2), running));
     stream.answer(&other);
     broker.wait_for_no_lag("q", "s");
     assert_eq!(values(&letters(&broker, "q", "s")), ["a"; 5]);
@@ -162,8 +188,8 @@ fn a_redriven_job_stays_a_dead_letter() {
         let line = format!("dlq redrive q s --yes --connect hqueue://{}", broker.address());
         let redrive = thread::spawn(move || hqueue_tests::run(line.split(' '), b""));
         let push = stream.pushes().remove(0);
-        assert_eq!(Http::new(&broker).post(INTERRUPT, target), result(1, 1));
-        assert_eq!(cancelled(&mut stream, 1), [push.push_i_d.unwrap()]);
+        let stopped = confirmed(&mut stream, 1, || Http::new(&broker).post(INTERRUPT, target));
+        assert_eq!(stopped, (result(1, 1), vec![push.push_i_d.unwrap()]));
         assert!(redrive.join().unwrap().err.contains("skipped by an operator"));
         assert_eq!(values(&letters(&broker, "q", "s")), ["hung"]);
     }
