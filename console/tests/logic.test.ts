@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "../../tests/console/support/deadline.mjs";
 import { allows } from "../src/api/grants";
 import type { QueueOverview, StatusProblem } from "../src/api/types";
+import { changesScheduled } from "../src/jobs/states";
 import { revealControls, splitPhrases } from "../src/lib/bidi";
 import { unescapeTopic } from "../src/lib/escapes";
 import { withHistory } from "../src/lib/series";
@@ -196,4 +197,8 @@ test("problems with one cause make one incident, and none is lost or hidden behi
   assert.deepEqual(grouped(mail, letters, problem("letters_expiring")), ["task_failing+dead_letters+letters_expiring"]);
   assert.deepEqual(grouped(letters, { ...mail, severity: "notice" }), ["dead_letters", "task_failing"]);
   assert.deepEqual(grouped(mail, { ...letters, subscriber: "other" }), ["task_failing", "dead_letters"]);
+});
+
+test("scheduled jobs are changed only for the subscribers of workers", () => {
+  assert.deepEqual(["tasks", "celery", "audit"].map(changesScheduled), [true, true, false]);
 });

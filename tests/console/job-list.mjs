@@ -257,20 +257,21 @@ consoleTest("a long error shows its cause in a row of a few lines", async ({ t, 
   }
 });
 
-consoleTest("Celery's queue opens on its waiting jobs, and offers no change to scheduled ones", async ({ broker, page, ui }) => {
-  await broker.createQueue("jobs");
-  await broker.subscribe("jobs", "celery", { options: { ordering: "key" } });
-  const { job_ids } = await enqueue(broker, "app.add", 2);
-  const scheduled = await enqueue(broker, "app.add", 1, { delay: "1h" });
-  await ui.open("/queues/jobs");
-  await ui.seesTitle("jobs / celery");
-  await ui.follow(/^Jobs$/);
-  await seesIds(page, job_ids);
-  await ui.open("/queues/jobs/subscribers/celery/jobs?state=scheduled&task=app.add");
-  await seesIds(page, scheduled.job_ids);
-  assert.equal(await page.getByRole("button", { name: /^(Cancel|Retry)/ }).count(), 0);
-  await chooseState(page, "queued");
-  await ui.click("Cancel all");
-  await ui.sees("Cancel 2 jobs of app.add?", ui.dialog);
-  await ui.sees("Scheduled jobs stay.", ui.dialog);
-});
+consoleTest(
+  "Celery's queue opens on its waiting jobs, and a cancel takes the scheduled ones too",
+  async ({ broker, page, ui }) => {
+    await broker.createQueue("jobs");
+    await broker.subscribe("jobs", "celery", { options: { ordering: "key" } });
+    const { job_ids } = await enqueue(broker, "app.add", 2);
+    const scheduled = await enqueue(broker, "app.add", 1, { delay: "1h" });
+    await ui.open("/queues/jobs");
+    await ui.seesTitle("jobs / celery");
+    await ui.follow(/^Jobs$/);
+    await seesIds(page, job_ids);
+    await ui.open("/queues/jobs/subscribers/celery/jobs?state=scheduled&task=app.add");
+    await seesIds(page, scheduled.job_ids);
+    await ui.click("Cancel all");
+    await ui.sees("Cancel 3 jobs of app.add?", ui.dialog);
+    await ui.sees("and 1 scheduled for later.", ui.dialog);
+  },
+);

@@ -1,7 +1,7 @@
 // The states of a job, and what can be done in each.
 import type { Action } from "../api/grants";
 import type { JobStatus } from "../api/types";
-import { TASK_SUBSCRIBER } from "../lib/paths";
+import { WORKER_SUBSCRIBERS } from "../lib/paths";
 
 export const LISTED_STATES = ["scheduled", "queued", "running", "retrying", "succeeded", "dead", "skipped"];
 /** The broker counts the jobs in these two states together. */
@@ -30,8 +30,8 @@ const REASONS: Record<string, string> = {
 
 export const describeReason = (reason: string): string => REASONS[reason] ?? reason.replaceAll("_", " ");
 
-/** A scheduled job belongs to all subscribers, and the broker changes it only for this one. */
-export const changesScheduled = (subscriber: string): boolean => subscriber === TASK_SUBSCRIBER;
+/** A scheduled job belongs to all subscribers, and the broker changes it only for those of workers. */
+export const changesScheduled = (subscriber: string): boolean => WORKER_SUBSCRIBERS.includes(subscriber);
 export const SCHEDULED_IS_SHARED = "If the queue has other subscribers, a cancelled scheduled job does not reach them either.";
 
 function applies(verb: Verb, { state, reason }: JobStatus, subscriber: string): boolean {
