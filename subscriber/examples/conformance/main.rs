@@ -5,6 +5,7 @@ mod enqueue;
 mod tasks;
 
 use std::collections::HashMap;
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -40,14 +41,16 @@ async fn run(arguments: &[&str]) -> Result<(), Error> {
     if let ["calls", threads @ ..] = arguments {
         return calls::run(hqueue, threads.first().copied()).await;
     }
-    let [command, queue, rest @ ..] = arguments else { return Err(invalid("expected a command and a queue")) };
-    let queue = hqueue.queue(queue)?;
+    let [command, queue_name, rest @ ..] = arguments else { return Err(invalid("expected a command and a queue")) };
+    let queue = hqueue.queue(queue_name)?;
     match (*command, rest) {
         ("put", []) => put(&queue).await,
         ("produce", []) => produce(&queue).await,
         ("scan", []) => scan(&queue).await,
-        ("listen", [name, concurrency]) => listen(&queue, name, concurrency, Listeners::one(Script::default())).await,
-        ("listen-batch", [name, concurrency]) => listen(&queue, name, concurrency, Listeners::batch(Script::default())).await,
+        ("listen", [name, concurrency]) => listen(hqueue, queue_name, name, concurrency, Listeners::one(Script::default())).await,
+        ("listen-batch", [name, concurrency]) => {
+            listen(hqueue, queue_name, name, concurrency, Listeners::batch(Script::default())).await
+        }
         _ => Err(invalid("unknown command")),
     }
 }
@@ -124,10 +127,12 @@ async fn scan(queue: &Queue) -> Result<(), Error> {
     Ok(())
 }
 
-async fn listen(queue: &Queue, name: &str, concurrency: &str, listeners: Listeners) -> Result<(), Error> {
+async fn listen(hqueue: HQueue, queue: &str, name: &str, concurrency: &str, listeners: Listeners) -> Result<(), Error> {
+    let concurrency: NonZeroU16 = concurrency.parse().map_err(invalid)?;
+    // `connections` applies to each broker, and the limit to all of them.
+    let queue = hqueue.limit_listeners(concurrency).queue(queue)?;
     let subscription = Subscription::new(name).from(Position::Earliest);
-    let mut subscriber =
-        queue.create_subscriber(subscription, listeners).attach().connections(concurrency.parse().map_err(invalid)?);
+    let mut subscriber = queue.create_subscriber(subscription, listeners).attach().connections(concurrency.get());
     subscriber.start().await?;
     println!("ready");
     let mut lines = input();
