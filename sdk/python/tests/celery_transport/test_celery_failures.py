@@ -1,6 +1,7 @@
 """Workers and brokers that stop or die."""
 
 import contextlib
+import os
 import re
 import signal
 import subprocess
@@ -32,6 +33,25 @@ def test_a_warm_shutdown_has_no_deadline(shop, pool):
     wait_until_consumed(shop.broker, "celery")
     assert shop.begun() == ["long"]
     assert re.search(r"max-run-time\W+7d", shop.broker.run("definitions", "celery"))
+
+
+@pytest.mark.parametrize("acks_late", [True, False])
+def test_a_warm_shutdown_does_not_repeat_a_task_that_is_on_its_way_to_a_child(shop, acks_late):
+    shop.settings["task_acks_late"] = acks_late
+    first = shop.worker("prefork", "-l", "DEBUG", concurrency=1)
+    inspect = shop.app.control.inspect(timeout=TIMEOUT, limit=1)
+    [child] = inspect.stats()["w0@test"]["pool"]["processes"]
+    os.kill(child, signal.SIGSTOP)
+    result = shop.step.delay("late")
+    wait(lambda: inspect.stats()["w0@test"]["pool"]["writes"]["total"] == 1)
+    first.process.terminate()
+    first.expect("Stopping Pool")
+    os.kill(child, signal.SIGCONT)
+    assert first.process.wait(TIMEOUT) == 0
+    shop.worker()
+    assert result.get(TIMEOUT) == "late+"
+    wait_until_consumed(shop.broker, "celery")
+    assert shop.begun() == ["late"]
 
 
 @pools("threads", "gevent")

@@ -52,6 +52,21 @@ def _wake_for_acknowledgements(consumer: Any) -> None:
     consumer.call_soon = call_soon
 
 
+def _keep_sent_tasks(pool: Any) -> None:
+    """When the prefork pool stops, it forgets each task that its process has not confirmed yet.
+
+    The process runs that task anyway. Nothing would acknowledge it, so it would run again on another worker.
+    """
+    processes = pool._pool
+
+    def flush() -> None:
+        sent = {number: job for number, job in processes._cache.items() if job._write_to and job._write_to._is_alive()}
+        processes.flush()
+        processes._cache.update(sent)
+
+    pool.flush = flush
+
+
 class HQueue(bootsteps.StartStopStep):  # type: ignore[misc]
     requires = ("celery.worker.consumer.tasks:Tasks",)
     _sweeps: Any = None
@@ -79,6 +94,8 @@ class HQueue(bootsteps.StartStopStep):  # type: ignore[misc]
         channel.basic_qos()
         if VERSION < (5, 7):
             _wake_for_acknowledgements(consumer)
+        if consumer.pool.uses_semaphore and consumer.hub is not None:
+            _keep_sent_tasks(consumer.pool)
         task_received.connect(_note_request)
         self._sweeps = consumer.timer.call_repeatedly(SWEEP_SECONDS, channel.unsettled.sweep)
         if consumer.app.conf.worker_enable_remote_control:
