@@ -5,6 +5,7 @@ use std::ops::Not;
 
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::filter::Filter;
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::key_hash;
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +65,9 @@ pub struct SubscriberRecord {
     /// The same for the topics and prefixes of a subscriber with fixed endpoints. It is no longer stored once they have changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_topics: Option<String>,
+    /// The id of the newest dead letter at that time, if that was later than `created`, as after a step of the clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_earlier_letter: Option<String>,
     /// The time of the latest `resume`, in milliseconds since 1970. Each one raises it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_resume: Option<i64>,
@@ -166,6 +170,12 @@ impl SubscriberRecord {
         self.first_topics = self.seal_topics();
     }
 
+    /// The lowest id that a dead letter of this subscriber can have. Lower ones are those of an earlier subscriber with its name.
+    pub fn first_own_letter(&self) -> MessageId {
+        let last_earlier = self.last_earlier_letter.as_deref().and_then(|id| id.parse().ok());
+        last_earlier.map_or(MessageId::new(self.created, 0), MessageId::successor)
+    }
+
     /// Whether it has fixed endpoints and topics or prefixes, and is known never to have had other topics.
     pub fn has_first_topics(&self) -> bool {
         self.first_topics.is_some() && self.first_topics == self.seal_topics()
@@ -222,6 +232,15 @@ mod tests {
             payload = record.to_payload();
             String::from_utf8(SubscriberRecord::from_payload(&payload).unwrap().topics.concat()).unwrap()
         })
+    }
+
+    #[test]
+    fn the_last_earlier_letter_replaces_the_time_of_creation() {
+        let payload = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat/fixtures/v9/subscriber.json")).unwrap();
+        let mut record = SubscriberRecord::from_payload(&payload).unwrap();
+        assert_eq!(record.first_own_letter(), MessageId::new(900, 4));
+        record.last_earlier_letter = None;
+        assert_eq!(record.first_own_letter(), MessageId::new(100, 0));
     }
 
     #[test]

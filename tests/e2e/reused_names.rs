@@ -110,6 +110,25 @@ fn another_customers_letter_is_left_out_although_the_clock_has_stepped_back() {
 }
 
 #[test]
+fn topics_that_are_set_later_leave_out_earlier_letters_although_the_clock_has_stepped_back() {
+    let (clock, broker) = LateClock::start(Setup::default());
+    let rejecting = Receiver::start(|_, _| status("422\r\nwebhook-delivery: abort-message"));
+    let subscribe_and_fail = |customers: &[&str], count: usize| {
+        run(&broker, &format!("add_subscriber q s --address {} --from latest", rejecting.url()));
+        for customer in customers {
+            run(&broker, &format!("put q --topic t.{customer} {customer}"));
+        }
+        wait("they are dead", PATIENCE, || letters(&broker, "q", "s").len() == count);
+    };
+    subscribe_and_fail(&["acme", "globex"], 2);
+    clock.set("-490m");
+    run(&broker, "delete_subscriber q s --yes");
+    subscribe_and_fail(&["own"], 3);
+    run(&broker, "set_subscriber q s --topic t.globex");
+    assert_has_only(&broker, &["globex", "own"]);
+}
+
+#[test]
 fn a_match_that_is_set_later_also_leaves_out_earlier_letters() {
     let broker = start();
     let globex = recreate(&broker, "");

@@ -4,7 +4,7 @@
 //! it is not that subscriber's own. Two facts show whose it is:
 //!
 //! - A subscriber that still has its first topics, or its first conditions on headers, cannot have made a letter that they exclude. This needs no clock.
-//! - Otherwise it owns the letters that were stored since it was added.
+//! - Otherwise it owns the letters that were stored since it was added. Their ids keep rising if the clock steps back.
 //!
 //! Whatever reads letters applies the rule to each. Counts use the index, in which those letters are set apart.
 
@@ -22,8 +22,8 @@ use crate::subscription::Recipient;
 impl Recipient {
     /// `stored_id` is the letter's id in the dead-letter queue.
     pub fn leaves_out<'a>(&self, stored_id: MessageId, header: impl Fn(&str) -> Option<&'a [u8]>) -> bool {
-        let is_earlier =
-            RetryMark::read(&header).map_or(stored_id.timestamp < self.created, |mark| mark.subscriber_created != self.created);
+        let is_earlier = RetryMark::read(&header)
+            .map_or(Some(stored_id) < self.first_own_letter, |mark| mark.subscriber_created != self.created);
         let has_topic = || self.filter.matches_topic(&self.topics, header(TOPIC).unwrap_or_default());
         self.leaves_out_offer(&header)
             || (is_earlier && self.excludes(&header))

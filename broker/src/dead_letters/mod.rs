@@ -37,10 +37,10 @@ use std::sync::Arc;
 pub use confirmation::Confirmation;
 use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{MetadataStore, QueueState, SubscriberRecord, paths};
-use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
+use hqueue_protocol::generated::{TErrorCode, TFetch, TKeptLetter, TMessage};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
-use hqueue_protocol::rpc::{AddDeadLetters, AddDeadLettersArgs, FindDeadLetters, FindDeadLettersArgs};
+use hqueue_protocol::rpc::{AddDeadLetters, AddDeadLettersArgs, Fetch, FetchArgs, FindDeadLetters, FindDeadLettersArgs};
 pub use offers::offer_local;
 pub use redrive::Redrives;
 pub use retries::{Retries, offer_retries_local};
@@ -56,7 +56,7 @@ use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
 use crate::subscription::{DeadLetter, DeadLetterBox, LetterCounts, Recipient, Resolution, RetryLoad};
 use crate::time::Moment;
-use crate::wire::wire_id;
+use crate::wire::{read_id, wire_id};
 
 /// Where a queue's dead letters are.
 #[derive(Debug)]
@@ -87,6 +87,20 @@ impl DeadLetters {
         };
         let owner = self.router.owner(origin, &letters, 0, Access::Write).await?;
         Ok(owner.map_or(Location::Local(letters), Location::Remote))
+    }
+
+    /// An id that no letter of the queue exceeds so far, unless it has never had one.
+    pub async fn last_id(&self, queue: &Queue) -> Result<Option<MessageId>, Refusal> {
+        match self.locate(Origin::Client, queue).await? {
+            Location::Absent => Ok(None),
+            Location::Local(letters) => Ok(letters.store.committed(0)?.last),
+            Location::Remote(owner) => {
+                let what = TFetch::new("latest".to_owned(), None, 1, 0, None, None, None, None, 1);
+                let args = FetchArgs { queue_name: dead_letter_queue(queue.name.as_str()).into_bytes(), partition: 0, what };
+                let next = owner.call::<Fetch>(&args).await?.next_i_d;
+                Ok(next.as_ref().map(read_id).transpose()?.map(MessageId::predecessor))
+            }
+        }
     }
 
     /// Returns `None` if the subscriber does not exist.

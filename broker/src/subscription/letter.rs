@@ -17,6 +17,7 @@ use crate::time::Moment;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Recipient {
     pub created: i64,
+    pub first_own_letter: Option<MessageId>,
     pub topics: Vec<Vec<u8>>,
     pub filter: Filter,
     pub has_first_match: bool,
@@ -27,6 +28,7 @@ impl Recipient {
     pub fn new(record: &SubscriberRecord) -> Self {
         Self {
             created: record.created,
+            first_own_letter: Some(record.first_own_letter()),
             topics: record.topics.clone(),
             filter: record.options.filter.clone(),
             has_first_match: record.has_first_match(),
