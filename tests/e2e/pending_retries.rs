@@ -1,6 +1,7 @@
 //! A retry is stored as a pending dead letter, and lasts until its job ends.
 
 use hqueue_tests::attempts::rejection;
+use hqueue_tests::clock::LateClock;
 use hqueue_tests::deferred::run;
 use hqueue_tests::http::{Http, text};
 use hqueue_tests::job_changes::{Hook, PendingChanges, change, enqueue, listed, reach, wait_for_letters};
@@ -57,6 +58,21 @@ fn dropping_the_last_ordinary_letter_and_restarting_keeps_a_retry() {
     run(&broker, "unpause q tasks").text();
     reach(&broker, &retried, "succeeded");
     assert_eq!(hook.runs(), ["dead-dropped", "dead-retried", "dead-retried"]);
+}
+
+#[test]
+fn a_retried_job_does_not_wait_for_a_clock_that_has_stepped_back() {
+    let (clock, broker) = LateClock::start(Setup::default());
+    let hook = Hook::subscribe(&broker);
+    let job = enqueue(&broker, "mail", "dead-retried");
+    wait_for_letters(&broker, 1);
+    run(&broker, "pause q tasks").text();
+    hook.repair();
+    change(&broker, "retry", &job);
+    clock.set("-490m");
+    assert_eq!(listed(&broker, "queued", ""), [job.as_str()]);
+    run(&broker, "unpause q tasks").text();
+    reach(&broker, &job, "succeeded");
 }
 
 #[test]

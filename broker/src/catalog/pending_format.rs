@@ -34,6 +34,9 @@ impl RetryMark {
     /// The due time of a retry that was cancelled while an attempt was running. Its letter stays until that attempt has ended.
     pub const NEVER: i64 = i64::MAX;
 
+    /// The due time of a retry that no attempt has followed yet. With the time of the command, a clock that steps back would delay it.
+    pub const AT_ONCE: i64 = 0;
+
     pub const fn is_cancelled(self) -> bool {
         self.due_ms == Self::NEVER
     }

@@ -93,7 +93,8 @@ impl PendingLetters {
                 load.waiting += 1;
             } else {
                 load.due += 1;
-                load.due_since = load.due_since.into_iter().chain([Moment(letter.mark.due_ms)]).min();
+                let due = Moment(letter.mark.due_ms.max(letter.id.timestamp).min(now_ms));
+                load.due_since = load.due_since.into_iter().chain([due]).min();
             }
         }
         loads.into_values().collect()

@@ -1,5 +1,6 @@
 //! What `retry` and `cancel` do to letters, at the owner of the dead-letter queue.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,12 +118,7 @@ impl Command<'_> {
         confirmation.obtain(self.letters, dead.iter().map(|(id, key)| (*id, key)).collect()).await?;
         // The driver is about to remove these.
         letters.retain(|(_, letter)| !RetryMark::of(letter).is_some_and(RetryMark::is_cancelled));
-        let mark = RetryMark {
-            attempts: 0,
-            crashes: 0,
-            due_ms: self.letters.store.now().earliest_ms,
-            subscriber_created: recipient.created,
-        };
+        let mark = RetryMark { attempts: 0, crashes: 0, due_ms: RetryMark::AT_ONCE, subscriber_created: recipient.created };
         for (_, letter) in &mut letters {
             RetryMark::take(letter);
             mark.put_on(letter);
@@ -145,12 +141,18 @@ impl Command<'_> {
         // A cancellation has to follow the letters that fail again meanwhile.
         let end = if verb == Verb::Cancel { MessageId::MAX } else { to };
         let mut scanner = MessageScanner::new(Arc::clone(&self.letters.store), 0, TopicFilter::default(), from, end);
+        let mut retried_since = HashSet::new();
         loop {
             scanner.fill_cold(PAGE_LETTERS, PAGE_BYTES).await?;
             let slices = scanner.take(PAGE_LETTERS, PAGE_BYTES)?;
             let Some(last) = slices.last().map(|slice| slice.last) else { return Ok(changed) };
             let stored = slices.iter().flat_map(StoredSlice::messages).flatten();
-            let selected = stored.filter(|letter| !is_retried_since(letter, to) && self.selects(verb, selector, letter));
+            let selected = stored.filter(|letter| {
+                let origin =
+                    letter_format::origin(|name| letter.header(name)).filter(|_| letter.topic == self.subscriber.as_bytes());
+                retried_since.extend(origin.filter(|_| is_retried_since(letter, to)));
+                origin.is_some_and(|origin| !retried_since.contains(&origin)) && self.selects(verb, selector, letter)
+            });
             let mut letters: Vec<_> =
                 selected.filter_map(|letter| Some((letter.id, letter_format::decode(&letter).ok()?))).collect();
             let recipient = if verb == Verb::Retry && !letters.is_empty() { self.recipient().await? } else { None };
@@ -167,7 +169,8 @@ impl Command<'_> {
                 Verb::Cancel => self.cancel(letters).await?,
             };
             changed.count += count as u64;
-            if Instant::now() >= deadline {
+            // The next call would not know which of the later letters follow a later retry.
+            if Instant::now() >= deadline && retried_since.is_empty() {
                 return Ok(ChangedLetters { left: Some(LetterRange { from: last.successor(), to }), ..changed });
             }
             tokio::task::yield_now().await;
@@ -213,10 +216,9 @@ impl Command<'_> {
     }
 }
 
-/// Whether a `retry` has stored this letter at or after `start`. The copies that follow an attempt have a failure, a crash or a wait.
+/// Whether a `retry` has stored this letter at or after `start`. The copies that follow an attempt have a due time.
 fn is_retried_since(letter: &StoredMessage<'_>, start: MessageId) -> bool {
-    let is_new = |mark: RetryMark| mark.attempts == 0 && mark.crashes == 0 && mark.due_ms <= letter.id.timestamp;
-    letter.id >= start && RetryMark::read(|name| letter.header(name)).is_some_and(is_new)
+    letter.id >= start && RetryMark::read(|name| letter.header(name)).is_some_and(|mark| mark.due_ms == RetryMark::AT_ONCE)
 }
 
 /// Makes ordinary letters of a subscriber's pending ones that have such an id.

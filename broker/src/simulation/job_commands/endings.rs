@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::join_all;
-use hqueue_protocol::generated::TJobSelector;
+use hqueue_protocol::generated::{TJobSelector, TPushFailure};
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 use hqueue_storage::delayed::GROUP_PUTS;
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::cases::{MINUTE, PROMPTLY, await_status, lag, letters, pause_mail, put_dead, redrive, runs, start, unpause_mail};
@@ -14,6 +18,7 @@ use super::operator::{cancel, cancel_selection, retry};
 use super::rules::CANCELLED;
 use super::scene::Scene;
 use super::troubles::seek;
+use crate::peer::job_calls::{LetterRange, Verb};
 use crate::simulation::clients::worker::DEFERRED;
 use crate::simulation::cluster::Broker;
 use crate::simulation::seeds::{seeds, simulate};
@@ -108,6 +113,26 @@ fn a_cancel_in_several_calls_takes_the_jobs_of_its_first_call_wherever_they_are_
         assert_eq!(call(cursor).await, None);
         assert_eq!(join_all(earlier.map(|job| scene.status(job))).await, [CANCELLED; 3]);
         assert_eq!(join_all(later.map(|job| scene.status(job))).await, ["queued/no_endpoint", "queued/no_endpoint", "scheduled"]);
+    });
+}
+
+#[test]
+fn a_cancel_in_several_calls_leaves_a_later_retry_that_has_failed_since() {
+    simulate(seeds(1), async || {
+        let (scene, _brokers) = start().await;
+        let job = scene.put(Plan { failures: 3, failure: TPushFailure::FAILED, ..Plan::of(MAIL) }).await;
+        await_status(&scene, job, "dead").await;
+        sleep(PROMPTLY).await;
+        // A first call returns this cursor if its search of the letters runs out of time.
+        let letters = LetterRange { from: MessageId::MIN, to: MessageId::new(Moment::now().0, 0) };
+        let cursor = json!({"verb": Verb::Cancel, "is_dry_run": false, "letters": letters});
+        let cursor = URL_SAFE_NO_PAD.encode(cursor.to_string());
+        assert_eq!(retry(&scene, job).await, Some(true));
+        await_status(&scene, job, "retrying/backoff").await;
+        let selector = TJobSelector::new(Vec::from(MAIL), None);
+        let args = rpc::CancelJobsArgs { queue_name: "q".into(), subscriber: Vec::new(), selector, cursor, dry_run: false };
+        assert_eq!(scene.cluster.call::<rpc::CancelJobs>(args).await.jobs, Some(0));
+        await_status(&scene, job, "succeeded").await;
     });
 }
 
