@@ -94,8 +94,14 @@ impl JobChange {
         }
         let mut unchanged = Vec::new();
         let mut printed = Ok(());
-        for job in &self.jobs {
-            let change = self.change_one(&admin, verb, job).await?;
+        for (index, job) in self.jobs.iter().enumerate() {
+            let change = self.change_one(&admin, verb, job).await.inspect_err(|_| {
+                unchanged.iter().for_each(warn);
+                if self.jobs.len() > 1 {
+                    let untried = counted((self.jobs.len() - index - 1).try_into().unwrap_or(i64::MAX), true, "later job");
+                    warn(format_args!("stopped at job {job}, without trying to {} {untried}", verb.infinitive()));
+                }
+            })?;
             if change.applied != Some(true) {
                 let state = change.status.clone().map(JobStatus::from).unwrap_or_default().state;
                 unchanged.push(format!("job {job} was not {}: {}", verb.past(), verb.obstacle(state)));
