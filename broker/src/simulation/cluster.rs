@@ -215,6 +215,19 @@ impl Broker {
         Self::start(cluster, self.number, self.book).await
     }
 
+    /// Does to delivery what a backup does. The simulation has no files to copy.
+    pub async fn take_backup(&self) {
+        let context = &self.services.context;
+        let subscriptions: Vec<_> = context.registry.queues().iter().flat_map(|queue| queue.subscriptions()).collect();
+        for subscription in &subscriptions {
+            subscription.store_records().await;
+        }
+        context.checkpoints.flush().await;
+        for subscription in &subscriptions {
+            subscription.begin_new_epochs();
+        }
+    }
+
     /// Starts the tasks that find and log lasting problems, which most scenarios do without.
     pub fn log_problems(&self) {
         let context = &self.services.context;

@@ -36,12 +36,22 @@ pub(super) struct Plan {
     /// This many runs end with `failure`, and the later ones succeed.
     pub(super) failures: usize,
     pub(super) failure: TPushFailure,
+    /// Each of those failures kills its worker.
+    pub(super) crashes: bool,
 }
 
 impl Plan {
     /// A job without a key that succeeds at once.
     pub(super) const fn of(task: &'static str) -> Self {
-        Self { task, key: None, delay_ms: None, run_time: Duration::from_millis(5), failures: 0, failure: TPushFailure::REJECTED }
+        Self {
+            task,
+            key: None,
+            delay_ms: None,
+            run_time: Duration::from_millis(5),
+            failures: 0,
+            failure: TPushFailure::REJECTED,
+            crashes: false,
+        }
     }
 
     pub(super) fn random() -> Self {
@@ -62,6 +72,7 @@ impl Plan {
             failure: fastrand::choice([TPushFailure::FAILED, TPushFailure::REJECTED])
                 .filter(|_| !is_deferred)
                 .unwrap_or(DEFERRED),
+            crashes: false,
         }
     }
 
@@ -75,6 +86,8 @@ impl Plan {
 pub(super) enum What {
     Succeeded,
     Failed,
+    /// A worker has crashed that may have had it.
+    MayHaveLostWorker,
     /// A broker has given this state, followed by a slash and the reason if there is one.
     Status(String),
     /// A cancellation by id was applied.

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use self::job::Plan;
 use self::scene::Scene;
+use super::cluster::Broker;
 use super::seeds::{find_symptom, seeds, simulate};
 use super::world::host::millis;
 use crate::catalog::FORGETS_PENDING_LETTERS;
@@ -30,24 +31,30 @@ const BUSY_TIME: Duration = Duration::from_secs(45);
 async fn cancel_and_retry(concurrency_per_key: u8) {
     let (mut scene, brokers) = Scene::start(2, concurrency_per_key).await;
     scene.start_workers();
+    run(&scene, brokers, false).await;
+}
+
+/// With `has_more_faults`, some jobs kill their workers, and backups are taken.
+async fn run(scene: &Scene, brokers: Vec<Broker>, has_more_faults: bool) {
     let until = Instant::now() + BUSY_TIME;
     let produce = async {
         while Instant::now() < until {
-            scene.put(Plan::random()).await;
+            let crashes = has_more_faults && fastrand::u8(..12) == 0;
+            scene.put(Plan { crashes, ..Plan::random() }).await;
             sleep(millis(0..350)).await;
         }
     };
     let (_brokers, ..) = tokio::join!(
-        troubles::break_brokers(&scene, brokers, until),
-        troubles::seek_and_expire(&scene, until),
-        operator::keep_changing(&scene, until),
-        operator::keep_changing(&scene, until),
+        troubles::break_brokers(scene, brokers, has_more_faults, until),
+        troubles::seek_and_expire(scene, until),
+        operator::keep_changing(scene, until),
+        operator::keep_changing(scene, until),
         produce,
     );
     scene.pause().await;
-    let mut violations = lists::compare_with_statuses(&scene).await;
+    let mut violations = lists::compare_with_statuses(scene).await;
     scene.drain().await;
-    violations.extend(lists::compare_with_statuses(&scene).await);
+    violations.extend(lists::compare_with_statuses(scene).await);
     for job in scene.jobs.lock().iter() {
         violations.extend(rules::judge(job).into_iter().map(|violation| format!("{violation:?}: {job}")));
     }
@@ -62,6 +69,19 @@ fn cancels_and_retries_hold_with_ordered_keys() {
 #[test]
 fn cancels_and_retries_hold_with_parallel_keys() {
     simulate(seeds(1), async || cancel_and_retry(3).await);
+}
+
+#[test]
+fn cancels_and_retries_hold_among_crashing_jobs_and_backups() {
+    simulate(seeds(1), async || {
+        let (scene, brokers) = Scene::start(2, fastrand::choice([1, 3]).unwrap()).await;
+        tokio::select! {
+            biased;
+            () = run(&scene, brokers, true) => {}
+            () = scene.supervise_worker(10) => {}
+            () = scene.supervise_worker(11) => {}
+        }
+    });
 }
 
 fn assert_found(violation: rules::Violation, plant: fn()) {

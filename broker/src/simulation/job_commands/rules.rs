@@ -7,6 +7,8 @@ use crate::time::Moment;
 pub(super) const CANCELLED: &str = "skipped/cancelled";
 /// A job starts within this time after a broker has pushed it: 300 ms for the network, and 200 ms for the jobs before it in its push.
 const PUSH_MS: i64 = 500;
+/// A job uses no attempt for this many lost workers.
+const FREE_CRASHES: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Violation {
@@ -89,7 +91,7 @@ fn has_right_ending(job: &Job) -> bool {
     let last_dead = last_retry.into_iter().chain(seen_dead).map(|event| event.began).max().unwrap_or(Moment(0));
     match last.as_str() {
         "succeeded" => job.has(What::Succeeded),
-        "dead" => job.has(What::Failed),
+        "dead" => job.has(What::Failed) || job.all(What::MayHaveLostWorker).count() > FREE_CRASHES,
         "scheduled" => job.plan.delay_ms == Some(NEXT_DAY_MS) && !job.has(What::Retried) && !job.has(What::SelectionCancelled),
         CANCELLED => happened(job, What::MayBeCancelled, last_dead, Moment::now()),
         "skipped/expires" => job.plan.task == EXPIRING,

@@ -1,5 +1,6 @@
 //! A queue of tasks, its workers, and the calls that the scenarios make.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,17 +72,41 @@ impl Scene {
 
     pub(super) fn start_workers(&mut self) {
         for host in [10, 11].map(Host::new) {
-            let jobs = Arc::clone(&self.jobs);
-            let handler: JobHandler = Box::new(move |label, push| {
-                let message = push.messages.iter().flatten().find(|message| Label::of(message) == label).unwrap();
-                let job = &mut jobs.lock()[label.number as usize];
-                job.set_place(push.partition_i_d.unwrap(), read_id(message.id.as_ref().unwrap()).unwrap());
-                (job.plan.run_time, job.run())
-            });
-            let worker = Worker::new(ConsumerWith { queue: "q", history: Arc::clone(&self.history), handler }, 2, Some(tasks()));
-            worker.set_subscriber(TASK_SUBSCRIBER);
-            self.workers.push((Arc::clone(&host), worker.spawn(&self.cluster, &host)));
+            self.workers.push((Arc::clone(&host), self.spawn_worker(&host)));
         }
+    }
+
+    /// Starts a worker again whenever a job has killed it. It never returns.
+    pub(super) async fn supervise_worker(&self, number: u8) {
+        loop {
+            let host = Host::new(number);
+            let _worker = self.spawn_worker(&host);
+            host.crashed.cancelled().await;
+            sleep(millis(100..2000)).await;
+        }
+    }
+
+    fn spawn_worker(&self, host: &Arc<Host>) -> AbortOnDropHandle<()> {
+        let jobs = Arc::clone(&self.jobs);
+        let crashed = host.crashed.clone();
+        let started = Mutex::new(BTreeSet::new());
+        let handler: JobHandler = Box::new(move |label, push| {
+            let message = push.messages.iter().flatten().find(|message| Label::of(message) == label).unwrap();
+            let mut jobs = jobs.lock();
+            let job = &mut jobs[label.number as usize];
+            job.set_place(push.partition_i_d.unwrap(), read_id(message.id.as_ref().unwrap()).unwrap());
+            let (plan, failure) = (job.plan, job.run());
+            started.lock().insert(label.number as usize);
+            if plan.crashes && failure.is_some() {
+                crashed.cancel();
+                started.lock().iter().for_each(|number| jobs[*number].note(What::MayHaveLostWorker, Moment::now()));
+                return (PATIENCE, None);
+            }
+            (plan.run_time, failure)
+        });
+        let worker = Worker::new(ConsumerWith { queue: "q", history: Arc::clone(&self.history), handler }, 2, Some(tasks()));
+        worker.set_subscriber(TASK_SUBSCRIBER);
+        worker.spawn(&self.cluster, host)
     }
 
     /// Returns the job's number.

@@ -27,11 +27,15 @@ enum Fault {
     FailWrites,
 }
 
-pub(super) async fn break_brokers(scene: &Scene, mut brokers: Vec<Broker>, until: Instant) -> Vec<Broker> {
+pub(super) async fn break_brokers(scene: &Scene, mut brokers: Vec<Broker>, has_backups: bool, until: Instant) -> Vec<Broker> {
     use Fault::{BreakStreams, Crash, CrashAll, FailWrites, Move, MoveLetters, Restart};
     let cluster = &scene.cluster;
     while Instant::now() < until {
         sleep(millis(2000..6000)).await;
+        if has_backups && fastrand::bool() {
+            tracing::info!("backup");
+            join_all(brokers.iter().map(Broker::take_backup)).await;
+        }
         // What a command has not stored is lost only in the moments after its answer.
         let follows_command = fastrand::u8(..3) > 0 && timeout(Duration::from_secs(5), scene.applied.notified()).await.is_ok();
         let fault = if follows_command && fastrand::bool() {
