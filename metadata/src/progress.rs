@@ -68,6 +68,8 @@ pub struct Progress {
     /// Messages that have run ahead of an unfinished one, and have to run again after it.
     pub ahead: Vec<MessageId>,
     pub skips: Vec<PendingSkip>,
+    /// Skipped messages whose dead letters a restart might not know, in ascending order. They are not sent.
+    pub skipped: Vec<MessageId>,
     /// Cancelled messages whose ending a restart might not know, in ascending order. They are not sent.
     pub cancelled: Vec<MessageId>,
     /// The same for the messages of these selections, which leave no dead letters.
@@ -178,6 +180,8 @@ struct Fields {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     skips: Vec<SkipFields>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
+    skipped: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     cancelled: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     cancels: Vec<SkipFields>,
@@ -261,6 +265,7 @@ impl Progress {
                 started_to: self.started_to.map(|id| id.to_string()),
                 ahead: join(self.ahead.iter().map(MessageId::to_string)),
                 skips: self.skips.iter().map(SkipFields::new).collect(),
+                skipped: format_held(&self.skipped),
                 cancelled: format_held(&self.cancelled),
                 cancels: self.cancels.iter().map(SkipFields::new).collect(),
                 finished: self.first(ranges, checkpoint.id),
@@ -302,6 +307,7 @@ impl Progress {
             discards: fields.discarded.unwrap_or_default(),
             replayed: fields.replayed,
             skips: fields.skips.iter().filter_map(SkipFields::parse).collect(),
+            skipped: parse_relative(&fields.skipped).unwrap_or_default(),
             cancelled: parse_relative(&fields.cancelled).unwrap_or_default(),
             cancels: fields.cancels.iter().filter_map(SkipFields::parse).collect(),
             selected: fields.selected.filter(Selection::is_valid),
@@ -335,7 +341,7 @@ impl Progress {
     #[must_use]
     pub fn last_discarded(&self) -> Option<MessageId> {
         let selections = self.skips.iter().chain(&self.cancels).map(|selection| selection.to);
-        selections.chain(self.cancelled.iter().copied()).max()
+        selections.chain(self.skipped.iter().chain(&self.cancelled).copied()).max()
     }
 
     fn first(&self, count: usize, after: MessageId) -> Option<Finished> {

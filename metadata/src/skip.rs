@@ -90,6 +90,21 @@ mod tests {
     }
 
     #[test]
+    fn stored_ids_keep_their_meaning() {
+        let payload = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat/fixtures/v9/checkpoint.json")).unwrap();
+        let expected = Progress {
+            skipped: vec![MessageId::new(5, 0), MessageId::new(9, 2)],
+            cancelled: vec![MessageId::new(6, 1)],
+            cancels: vec![PendingSkip { released_below: Some(40), ..PendingSkip::new(None, Some(1), MessageId::new(7, 1)) }],
+            ..Progress::default()
+        };
+        assert_eq!(Progress::from_payload(&payload, MessageId::MIN), expected);
+        assert_eq!(expected.last_discarded(), Some(MessageId::new(9, 2)));
+        let (written, _) = expected.to_payload(Checkpoint::at(MessageId::new(4, 0)), usize::MAX);
+        assert_eq!(written, payload.trim_ascii());
+    }
+
+    #[test]
     fn a_cancellation_can_be_limited_to_released_jobs() {
         let cancel = PendingSkip { released_below: Some(40), ..PendingSkip::new(None, Some(1), MessageId::new(7, 1)) };
         let progress = Progress { cancels: vec![cancel], ..Progress::default() };

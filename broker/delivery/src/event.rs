@@ -16,8 +16,8 @@ use crate::ending::{How, LogStart};
 use crate::endpoints::EndpointIds;
 use crate::fail::Letter;
 use crate::fail::skips::Swept;
-use crate::lanes::{Parallelism, Selection};
-use crate::record::{Census, Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
+use crate::lanes::{Parallelism, Selection, Stop};
+use crate::record::{Census, Damaged, Occasion, Query, RecordWrite, Token};
 use crate::redrive::RetryOffer;
 use crate::takeover::{Applied, ClaimEvent, HoldEvent, Recovery};
 use crate::tasks::{Recipient, Roster, TaskPolicy, TopicId};
@@ -183,16 +183,10 @@ pub enum Event<'a> {
     KeyInterval(Option<Duration>),
     /// An operator asked at this time to retry everything from the first attempt.
     Resume(i64),
-    /// The same for these lanes of a key, which have to be in memory.
-    ResumeKey(KeyPage<'a>),
     /// The same for one message.
     ResumeMessage(MessageId),
     /// The first message of a lane becomes a dead letter, unless a call in flight consumes it.
     Skip(MessageId),
-    /// The same for all messages in these lanes of a key.
-    SkipKey(KeyPage<'a>),
-    /// The same for the messages of this key that are being redriven, whose redrive then fails.
-    SkipRedriven(&'a [u8]),
     /// The same for any one message, as far as its [whereabouts](crate::Whereabouts) allow. The caller cancels its call.
     Interrupt(&'a StoredMessage<'a>),
     /// None of these jobs is sent from now on. They become dead letters, which [`Demand::Sweep`] speeds up.
@@ -204,10 +198,10 @@ pub enum Event<'a> {
         skips: &'a [Selection],
         cancels: &'a [Selection],
     },
-    /// This job is not sent from now on, and ends without a dead letter unless a call in flight consumes it.
-    Cancel(MessageId),
-    /// These cancelled jobs had ended before the latest write of the record began, and have not been replayed since.
-    CancellationsRecorded(&'a [MessageId]),
+    /// This job is not sent from now on. It ends in this way, unless a call in flight consumes it.
+    Stop(MessageId, Stop),
+    /// These skipped or cancelled jobs had ended before the latest write of the record began, and have not been replayed since.
+    StopsRecorded(&'a [MessageId]),
     /// While this is on, even quiet lanes are evicted to make room for further messages.
     ReadToEnd(bool),
 }

@@ -129,17 +129,16 @@ pub use fail::{
 };
 #[cfg(any(test, feature = "checks"))]
 pub use lanes::{CANCELS_NEIGHBOURS, MISCOUNTS_FAILURES};
-pub use lanes::{GIVEN_UP, LANE_BYTES, Parallelism, Selection};
+pub use lanes::{GIVEN_UP, LANE_BYTES, Parallelism, Selection, Stop};
 pub use machine::Delivery;
 pub use phase::{Change, Phase};
 pub use record::{
-    Census, Damaged, KeyPage, Listing, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of,
-    token_of,
+    Census, Damaged, Listing, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of, token_of,
 };
 pub use redrive::{MAX_OFFERS, Retry, RetryOffer, RetryProgress, Unaccepted};
 pub use report::{
-    Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Running, Target,
-    TaskLoad, Whereabouts, Workload,
+    Blockage, Details, Held, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Running, TaskLoad,
+    Whereabouts, Workload,
 };
 pub use shares::{Bid, Decision, Shares};
 pub use takeover::{

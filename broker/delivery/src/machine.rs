@@ -24,7 +24,7 @@ use crate::phase::{Change, Phase};
 use crate::read::{Cursor, Floor, Intake, ReadLimits, ReloadDepth, Restored, overflow, regroup, reload, replay};
 use crate::record::{self, Damaged, Extent, Head, Loader, Query, Record, Recorder, Token};
 use crate::redrive::Redrives;
-use crate::report::{Details, Report, Running, Target};
+use crate::report::{Details, Report, Running};
 use crate::shares::{Bid, LastBid, Supply};
 use crate::takeover::{Found, Hold, OpenClaim, Scope};
 use crate::tasks::{Recipient, TopicId, Wanted};
@@ -270,26 +270,11 @@ impl Delivery {
                 self.last_resume = time;
                 self.wake(Cause::Resume);
             }
-            Event::ResumeKey(page) => {
-                self.hold.void_failures();
-                for id in page.lanes(&self.lanes, self.recorder.record(), self.cursor.mark().after).0 {
-                    self.lanes.update(id, |lane| fail::wake(lane, Cause::Resume, &mut self.retry, self.poison, now));
-                }
-            }
             Event::ResumeMessage(id) => {
                 self.hold.void_failures();
                 single::resume(&mut self.lanes, ordinal(id));
             }
             Event::Skip(id) => poison::skip(&mut self.lanes, id),
-            Event::SkipKey(page) => {
-                let (ids, _) = page.lanes(&self.lanes, self.recorder.record(), self.cursor.mark().after);
-                poison::skip_key(&mut self.lanes, &ids, self.cursor.mark());
-            }
-            Event::SkipRedriven(key) => {
-                if let Some(redrives) = &mut self.redrives {
-                    redrives.skip_key(key);
-                }
-            }
             Event::Interrupt(message) => match &mut self.redrives {
                 Some(redrives) if redrives.has(ordinal(message.id)) => redrives.interrupt(&mut self.calls, ordinal(message.id)),
                 _ => single::interrupt(&mut self.lanes, &mut self.calls, message),
@@ -297,8 +282,8 @@ impl Delivery {
             Event::SkipSelected(selection) => self.lanes.skips_mut().skip(selection),
             Event::CancelSelected(selection) => self.lanes.skips_mut().cancel(selection),
             Event::SkipsCompleted { skips, cancels } => self.lanes.skips_mut().forget_selections(skips, cancels),
-            Event::Cancel(id) => self.lanes.skips_mut().cancel_id(id),
-            Event::CancellationsRecorded(ids) => {
+            Event::Stop(id, stop) => self.lanes.skips_mut().stop_id(id, stop),
+            Event::StopsRecorded(ids) => {
                 let recorded_to = self.usable_record().filter(|record| record.is_stored()).map_or(0, |record| record.end().after);
                 for id in ids.iter().filter(|id| ordinal(**id) <= recorded_to) {
                     self.lanes.skips_mut().forget_id(*id);
@@ -496,9 +481,9 @@ impl Delivery {
         self.calls.jobs().next().is_some()
     }
 
-    /// The messages of a target that are in calls.
-    pub fn running(&self, target: Target<'_>) -> Vec<Running> {
-        self.details().running(target)
+    /// The calls that have this message.
+    pub fn running(&self, id: MessageId) -> Vec<Running> {
+        self.details().running(id)
     }
 
     /// Checks that the indexes and sums match the lanes, and that the checkpoint precedes all of them.

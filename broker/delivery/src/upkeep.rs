@@ -10,7 +10,7 @@ use crate::ids::ordinal;
 use crate::lanes::{Classes, Lanes};
 use crate::phase::Phase;
 use crate::read::Cursor;
-use crate::record::{self, Extent, HeadContext, KeyPage, Occasion, Query, RecordWrite, Recorder, Token};
+use crate::record::{self, Extent, HeadContext, Occasion, Query, RecordWrite, Recorder, Token};
 
 /// Which rows of the record to load.
 #[derive(Clone, Copy, Debug)]
@@ -18,11 +18,7 @@ pub enum Rows<'a> {
     /// Those that delivery needs, with the lookups first.
     Needed,
     /// The lanes that begin with these ids, and the one that this message has joined.
-    Of {
-        ids: &'a [MessageId],
-        message: Option<&'a StoredMessage<'a>>,
-    },
-    Key(KeyPage<'a>),
+    Of { ids: &'a [MessageId], message: Option<&'a StoredMessage<'a>> },
     /// The lanes that begin among these ascending messages. That takes one scan, and usually finds most of theirs.
     Among(&'a [StoredMessage<'a>]),
     /// The lanes that have these messages.
@@ -67,7 +63,6 @@ pub fn queries(phase: Phase, room: Room<'_>, rows: Rows<'_>) -> Vec<Query> {
             queries
         }
         Rows::Needed => record::queries(record, room.lanes, room.allowance, has_room),
-        Rows::Key(page) => page.queries(record, room.lanes),
         Rows::Of { ids, message } => record::queries_for(record, room.lanes, ids, room.lanes.rules().lane_of(message)),
         Rows::Due(count) if has_room => record::queries_for_first(record, room.lanes, Classes::SET_BACK, count),
         Rows::Due(_) => Vec::new(),

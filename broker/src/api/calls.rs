@@ -161,7 +161,7 @@ macro_rules! client_calls {
             InterruptMessage(a: InterruptMessageArgs) -> job_commands.interrupt [routed]
                 => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("{}{}", details::message(a.partition, &a.id), dry_run(a.dry_run));
-            InterruptKey(a: InterruptKeyArgs) -> job_commands.interrupt_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
+            InterruptKey(a: InterruptKeyArgs) -> selected_jobs.interrupt_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("key {}{}", shown(&a.key), dry_run(a.dry_run));
             ResumeMessage(a: ResumeMessageArgs) -> job_commands.resume [routed]
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit details::message(a.partition, &a.id);

@@ -56,7 +56,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::FindFormerLetters => messages.find_former_letters,
         calls::FindPassed => registrations.find_passed,
         calls::ForgetWaiting => leftovers.forget_local,
-        calls::InterruptOwnedKey => job_commands.interrupt_key_local,
+        calls::InterruptOwnedKey => selected_jobs.interrupt_key_local,
         calls::Narrowing => registrations.count_skipped,
         calls::ReadAttempts => attempts.list_local,
         calls::ReadDelayed => delayed.read,

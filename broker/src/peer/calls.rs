@@ -20,7 +20,7 @@ use super::json_call::{JsonArgs, Question};
 use super::registration_args::RegistrationArgs;
 use crate::catalog::letter_format::Removal;
 use crate::delayed::NameAction;
-use crate::subscription::{Amounts, Attempt, AttemptFilter, Evidence, FoundJobs, Interrupted, Loan, Trend};
+use crate::subscription::{Amounts, Attempt, AttemptFilter, Evidence, FoundJobs, Loan, Trend};
 
 macro_rules! questions {
     ($($(#[$doc:meta])* $question:ident = $name:literal -> $answer:ty;)*) => { $(
@@ -292,12 +292,16 @@ pub struct CommandJobs {
     pub selector: JobSelector,
     pub command: JobCommand,
     pub partitions: Vec<i16>,
-    /// The selector is a whole key under key ordering. Its lanes have the jobs, so no search is needed.
-    #[serde(default)]
-    pub is_whole_key: bool,
     /// For [`JobCommand::CancelAgain`]: where the delayed puts begin that came after the command's first call.
     #[serde(default)]
     pub later_puts: Sequences,
+}
+
+impl CommandJobs {
+    pub fn of_key(command: JobCommand, OwnedKey { queue, subscriber, key, partitions }: OwnedKey) -> Self {
+        let selector = JobSelector::new(None, Some(key));
+        Self { queue, subscriber, selector, command, partitions, later_puts: Sequences::new() }
+    }
 }
 
 /// By partition, a sequence number in the handles of delayed puts.
@@ -314,6 +318,10 @@ pub struct ReadNextSequences {
 pub enum JobCommand {
     Count,
     Skip,
+    /// Skips them, and interrupts those that are running.
+    Interrupt {
+        is_dry_run: bool,
+    },
     Resume,
     CountWaiting,
     Cancel,
@@ -326,6 +334,9 @@ pub enum JobCommand {
 pub struct Affected {
     /// The jobs that were counted or skipped, or the waits that were ended.
     pub count: u64,
+    /// How many of these jobs were interrupted.
+    #[serde(default)]
+    pub running: u64,
     /// How many of these jobs are not stored as dead letters yet.
     pub remaining: u64,
     pub is_lower_bound: bool,
@@ -456,11 +467,16 @@ pub struct IdFields {
 /// One broker's part of `interruptKey`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct InterruptOwnedKey {
-    pub queue: String,
-    pub subscriber: String,
-    pub key: Vec<u8>,
+    #[serde(flatten)]
+    pub part: OwnedKey,
     pub is_dry_run: bool,
-    pub partitions: Vec<i16>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Interrupted {
+    pub messages: u64,
+    pub running: u64,
+    pub remaining: u64,
 }
 
 /// How 0.1.6 asks for one broker's part of `skipKey`.
@@ -469,7 +485,10 @@ pub struct SkipOwnedKey(pub InterruptOwnedKey);
 
 /// How 0.1.6 asks for one broker's part of `resumeKey`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ResumeOwnedKey {
+pub struct ResumeOwnedKey(pub OwnedKey);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OwnedKey {
     pub queue: String,
     pub subscriber: String,
     pub key: Vec<u8>,

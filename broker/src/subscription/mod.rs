@@ -106,7 +106,7 @@ pub use trend::Trend;
 #[cfg(test)]
 pub use worker::{CANCELS_WITHOUT_STORING, STATES_BUILT};
 pub use worker::{
-    Cancelled, Commands, Interrupted, KeyUnskippable, LagDetail, MeasuredLag, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE,
-    Retention, SeekPlan, Selected, SkippedKey, SubscriptionWorker, TaskWorkload, Uncancelled, Unfinished, Uninterrupted,
-    Unreplayable, Unskippable, Workload, list_jobs,
+    Cancelled, Commands, LagDetail, MeasuredLag, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SeekPlan, Selected,
+    SelectedCount, SkippedJobs, SubscriptionWorker, TaskWorkload, Unfinished, Unreplayable, Unskippable, Unstopped, Workload,
+    list_jobs,
 };

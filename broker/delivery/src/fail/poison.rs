@@ -6,7 +6,7 @@ use hqueue_metadata::{OnPoison, SubscriptionConfig};
 use hqueue_protocol::id::MessageId;
 
 use super::judge::AttemptLimit;
-use crate::ids::{Mark, Ordinal, Run, id_of, ordinal};
+use crate::ids::{Ordinal, Run, id_of, ordinal};
 use crate::lanes::{Calls, Class, GIVEN_UP, Kind, Lane, LaneId, Lanes};
 use crate::tasks::TaskPolicy;
 
@@ -82,15 +82,6 @@ pub fn skip(lanes: &mut Lanes, message: MessageId) {
     {
         lanes.update(id, |lane| condemn(lane, ordinal(message) + 1, SKIPPED));
     }
-}
-
-/// Condemns all messages of a key's lanes at an operator's request.
-pub fn skip_key(lanes: &mut Lanes, ids: &[LaneId], read: Mark) {
-    for id in ids {
-        lanes.update(*id, |lane| condemn(lane, lane.backlog.end(), SKIPPED));
-    }
-    // The record has to cover all of them, so that a restart goes on with the rest.
-    lanes.touch(read);
 }
 
 /// Up to `limit` letters, oldest first. Storing any number of them in this order keeps the order of each key.

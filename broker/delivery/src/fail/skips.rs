@@ -1,6 +1,6 @@
-//! Takes the jobs that were skipped by task, or cancelled, out of their lanes. Skipped jobs become dead letters.
+//! Takes the jobs that were skipped or cancelled out of their lanes. Skipped jobs become dead letters.
 //!
-//! Lanes have only ids, so these jobs cannot all be found at once. Their selection is stored with the checkpoint instead, until that has
+//! Lanes have only ids, so these jobs cannot all be found at once. Their selection or id is stored with the checkpoint instead, until that has
 //! passed them. `choose/screen.rs` keeps them out of every call, and `choose/label.rs` condemns those whose turn has come.
 //!
 //! Their turn may be far off, so the caller also looks for them in the log and [sweeps](sweep) them out of their lanes. A job that a
@@ -64,7 +64,7 @@ pub fn sweep(lanes: &mut Lanes, calls: &mut Calls, messages: &[StoredMessage<'_>
         let Some(lane) = lanes.get(id) else { continue };
         if at < lane.dead_to() {
             continue;
-        } else if is_cancelled && lane.flight > Some(at) && !lanes.skips().cancelled_ids().contains(&message.id) {
+        } else if is_cancelled && lane.flight > Some(at) && !lanes.skips().cancels_id(message.id) {
             swept.running.push(message.id);
             continue;
         } else if waiting.contains(&id) {

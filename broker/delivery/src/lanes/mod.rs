@@ -65,7 +65,7 @@ pub use set::Lanes;
 pub use setback::{Cause, FailureCounts, History, Setback, Wait, Wake};
 #[cfg(any(test, feature = "checks"))]
 pub use skips::CANCELS_NEIGHBOURS;
-pub use skips::Skips;
+pub use skips::{Skips, Stop};
 pub use sorting::{Parallelism, Sorting, key_of};
 pub use topics::TopicPool;
 pub use turns::{LeaderChoice, List, MAX_PASSES, Round};

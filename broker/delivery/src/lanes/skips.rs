@@ -1,6 +1,6 @@
 //! The jobs that must not be sent, because they were skipped or cancelled. `fail/skips.rs` explains what becomes of them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use hqueue_metadata::Progress;
 use hqueue_protocol::id::MessageId;
@@ -9,6 +9,15 @@ use hqueue_protocol::stored::StoredMessage;
 use super::lane::Lane;
 use super::selection::{Selection, Selections};
 use crate::ids::Ordinal;
+
+/// What becomes of a job that is stopped by its id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// It becomes a dead letter.
+    Skip,
+    /// It ends without one, even if it is skipped too.
+    Cancel,
+}
 
 /// It is empty for nearly every partition, and then takes one word.
 #[derive(Clone, Debug, Default)]
@@ -20,8 +29,7 @@ struct Sets {
     skipped: Selections,
     /// These jobs end without letters, even if they are skipped too.
     cancelled: Selections,
-    /// The same for exactly these jobs.
-    cancelled_ids: BTreeSet<MessageId>,
+    ids: BTreeMap<MessageId, Stop>,
 }
 
 impl Skips {
@@ -29,10 +37,12 @@ impl Skips {
         if progress.last_discarded().is_none() {
             return Self::default();
         }
+        let skipped = progress.skipped.iter().map(|id| (*id, Stop::Skip));
+        let cancelled = progress.cancelled.iter().map(|id| (*id, Stop::Cancel));
         Self(Some(Box::new(Sets {
             skipped: Selections::new(&progress.skips),
             cancelled: Selections::new(&progress.cancels),
-            cancelled_ids: progress.cancelled.iter().copied().collect(),
+            ids: skipped.chain(cancelled).collect(),
         })))
     }
 
@@ -41,7 +51,9 @@ impl Skips {
         if let Some(sets) = &self.0 {
             progress.skips = sets.skipped.to_stored();
             progress.cancels = sets.cancelled.to_stored();
-            progress.cancelled = sets.cancelled_ids.iter().copied().collect();
+            let ids_of = |wanted| sets.ids.iter().filter(|(_, stop)| **stop == wanted).map(|(id, _)| *id).collect();
+            progress.skipped = ids_of(Stop::Skip);
+            progress.cancelled = ids_of(Stop::Cancel);
         }
     }
 
@@ -57,15 +69,21 @@ impl Skips {
         self.0.as_ref().map_or(&[], |sets| sets.cancelled.all())
     }
 
-    pub fn cancelled_ids(&self) -> &BTreeSet<MessageId> {
-        static NONE: BTreeSet<MessageId> = BTreeSet::new();
-        self.0.as_ref().map_or(&NONE, |sets| &sets.cancelled_ids)
+    pub fn ids(&self) -> &BTreeMap<MessageId, Stop> {
+        static NONE: BTreeMap<MessageId, Stop> = BTreeMap::new();
+        self.0.as_ref().map_or(&NONE, |sets| &sets.ids)
+    }
+
+    pub fn cancels_id(&self, id: MessageId) -> bool {
+        self.ids().get(&id) == Some(&Stop::Cancel)
     }
 
     /// Whether the job was skipped or cancelled.
     #[inline]
     pub fn covers(&self, message: &StoredMessage<'_>) -> bool {
-        self.0.as_ref().is_some_and(|sets| sets.skipped.covers(message) || sets.cancels(message))
+        self.0
+            .as_ref()
+            .is_some_and(|sets| sets.skipped.covers(message) || sets.cancels(message) || sets.ids.contains_key(&message.id))
     }
 
     pub fn cancels(&self, message: &StoredMessage<'_>) -> bool {
@@ -85,8 +103,10 @@ impl Skips {
         self.0.get_or_insert_default().cancelled.add(selection);
     }
 
-    pub fn cancel_id(&mut self, id: MessageId) {
-        self.0.get_or_insert_default().cancelled_ids.insert(id);
+    pub fn stop_id(&mut self, id: MessageId, stop: Stop) {
+        if !self.cancels_id(id) {
+            self.0.get_or_insert_default().ids.insert(id, stop);
+        }
     }
 
     /// Spares the messages after this position, which an operator wants delivered again.
@@ -94,7 +114,7 @@ impl Skips {
         self.shrink(|sets| {
             sets.skipped.end_at(position);
             sets.cancelled.end_at(position);
-            sets.cancelled_ids.retain(|id| *id <= position);
+            sets.ids.retain(|id, _| *id <= position);
         });
     }
 
@@ -103,8 +123,8 @@ impl Skips {
         self.shrink(|sets| {
             sets.skipped.forget_passed(checkpoint);
             sets.cancelled.forget_passed(checkpoint);
-            while sets.cancelled_ids.first().is_some_and(|id| *id <= checkpoint) {
-                sets.cancelled_ids.pop_first();
+            while sets.ids.first_key_value().is_some_and(|(id, _)| *id <= checkpoint) {
+                sets.ids.pop_first();
             }
         });
     }
@@ -123,16 +143,14 @@ impl Skips {
     }
 
     pub fn forget_id(&mut self, id: MessageId) {
-        self.shrink(|sets| _ = sets.cancelled_ids.remove(&id));
+        self.shrink(|sets| _ = sets.ids.remove(&id));
     }
 
     #[inline]
     fn shrink(&mut self, change: impl FnOnce(&mut Sets)) {
         if let Some(sets) = &mut self.0 {
             change(sets);
-            self.0.take_if(|sets| {
-                sets.skipped.all().is_empty() && sets.cancelled.all().is_empty() && sets.cancelled_ids.is_empty()
-            });
+            self.0.take_if(|sets| sets.skipped.all().is_empty() && sets.cancelled.all().is_empty() && sets.ids.is_empty());
         }
     }
 }
@@ -140,10 +158,10 @@ impl Skips {
 impl Sets {
     fn cancels(&self, message: &StoredMessage<'_>) -> bool {
         #[cfg(any(test, feature = "checks"))]
-        if CANCELS_NEIGHBOURS.get() && self.cancelled_ids.last() > Some(&message.id) {
+        if CANCELS_NEIGHBOURS.get() && self.ids.keys().next_back() > Some(&message.id) {
             return true;
         }
-        self.cancelled_ids.contains(&message.id) || self.cancelled.covers(message)
+        self.ids.get(&message.id) == Some(&Stop::Cancel) || self.cancelled.covers(message)
     }
 }
 

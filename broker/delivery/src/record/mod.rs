@@ -19,7 +19,6 @@ mod eviction;
 mod head;
 mod inspect;
 mod key_filter;
-mod key_page;
 mod keys;
 mod leftovers;
 mod loading;
@@ -34,7 +33,6 @@ pub use census::Census;
 pub use eviction::{drop_finished, evict, is_nearly_full, park};
 pub use head::{Damaged, Head, Replay, subscriber_of};
 pub use inspect::finished_ids;
-pub use key_page::KeyPage;
 pub use keys::{Token, head_key, rows_of, token_of};
 #[cfg(any(test, feature = "checks"))]
 pub use loading::check_stock;

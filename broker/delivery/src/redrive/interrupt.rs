@@ -1,10 +1,9 @@
 //! An interrupted message fails its redrive, and so stays a dead letter.
 
 use super::Redrives;
-use crate::fail::{poison, single};
-use crate::ids::{Mark, Ordinal};
+use crate::fail::single;
+use crate::ids::Ordinal;
 use crate::lanes::{Calls, Group, Lanes};
-use crate::record::KeyPage;
 
 impl Redrives {
     pub const fn lanes(&self) -> &Lanes {
@@ -28,10 +27,5 @@ impl Redrives {
             *offers -= 1;
         }
         offer.lane = lane;
-    }
-
-    pub fn skip_key(&mut self, key: &[u8]) {
-        let (ids, _) = KeyPage::first(key).lanes(&self.lanes, None, Ordinal::MAX);
-        poison::skip_key(&mut self.lanes, &ids, Mark::default());
     }
 }

@@ -1,6 +1,6 @@
 //! Questions about single messages, keys and positions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hqueue_metadata::{Ordering, Progress};
@@ -17,9 +17,9 @@ use crate::choose::Room;
 use crate::chunk::Position;
 use crate::fail::RetryState;
 use crate::ids::{id_of, ordinal};
-use crate::lanes::{Calls, Cause, Class, Classes, Group, Kind, Lane, Lanes, Pacer, Selection, key_of};
+use crate::lanes::{Calls, Cause, Class, Classes, Group, Kind, Lane, Lanes, Pacer, Selection, Stop, key_of};
 use crate::read::{Fate, Floor, overflow};
-use crate::record::{self, Census, KeyPage, Listing, Query, Record, Sieve};
+use crate::record::{self, Census, Listing, Query, Record, Sieve};
 use crate::redrive::{Redrives, Unaccepted};
 use crate::redrive::{Retry, RetryProgress};
 use crate::tasks::{TopicId, Unserved};
@@ -42,17 +42,6 @@ pub struct MessageReport {
     pub is_key_busy: bool,
     /// Its topic, or that of the message that it is ordered after, if that topic is not being sent.
     pub unserved: Option<(Unserved, Box<[u8]>)>,
-}
-
-/// The unfinished messages in a page of a key's lanes.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct KeyBacklog<'a> {
-    pub messages: u64,
-    /// How many waits a `resume` would end.
-    pub waits: u64,
-    pub next: Option<KeyPage<'a>>,
-    /// From this id on, messages of the key may have been read without being in its lane yet.
-    pub unsorted_from: Option<MessageId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -161,14 +150,14 @@ impl<'a> Details<'a> {
         self.room.lanes.skips().cancelled()
     }
 
-    /// The jobs that were cancelled by id, until the checkpoint or the record shows that they have ended.
-    pub fn cancelled_ids(&self) -> &'a BTreeSet<MessageId> {
-        self.room.lanes.skips().cancelled_ids()
+    /// The jobs that were skipped or cancelled by id, until the checkpoint or the record shows that they have ended.
+    pub fn stopped_ids(&self) -> &'a BTreeMap<MessageId, Stop> {
+        self.room.lanes.skips().ids()
     }
 
     /// Whether a cancellation keeps this message from being sent. Without the message, only its id is compared.
     pub fn is_cancelled(&self, id: MessageId, message: Option<&StoredMessage<'_>>) -> bool {
-        message.map_or_else(|| self.cancelled_ids().contains(&id), |message| self.room.lanes.skips().cancels(message))
+        message.map_or_else(|| self.room.lanes.skips().cancels_id(id), |message| self.room.lanes.skips().cancels(message))
     }
 
     /// From this id on, messages may have been read without being in their lanes yet.
@@ -308,34 +297,12 @@ impl<'a> Details<'a> {
         }
     }
 
-    pub fn key<'k>(&self, page: KeyPage<'k>) -> KeyBacklog<'k> {
-        let Room { lanes, record, cursor, .. } = self.room;
-        let main = page.main_lane(lanes);
-        // The named lanes of a parallel key cannot be looked up in the key filter.
-        let unsorted = match Group::of_parallel(main) {
-            Some(_) => lanes.overflow().map(|(_, lane)| lane),
-            None => overflow::lane_for(lanes, main),
-        };
-        let (ids, next) = page.lanes(lanes, record, cursor.mark().after);
-        let mut backlog = KeyBacklog { unsorted_from: unsorted.map(|lane| id_of(lane.first())), next, ..KeyBacklog::default() };
-        for lane in ids.into_iter().filter_map(|id| lanes.get(id)) {
-            backlog.messages += lane.backlog.count();
-            backlog.waits += u64::from(lane.is_waiting());
-        }
-        backlog
-    }
-
-    /// How many messages of a key are to become dead letters, at most.
-    pub fn dead_of_key(&self, key: &[u8]) -> u64 {
-        let Room { lanes, record, .. } = self.room;
-        let dead = |lane: &Lane| match &lane.setback {
-            Some(setback) if lane.first() < setback.dead_to => lane.backlog.count_below(setback.dead_to),
-            _ => 0,
-        };
-        let main = lanes.rules().lane_of_key(key);
-        let Some(group) = Group::of_parallel(main) else { return lanes.get(main).map_or(0, dead) };
-        let loaded: u64 = lanes.iter().filter(|(id, _)| Group::of(*id) == group).map(|(_, lane)| dead(lane)).sum();
-        loaded + record.map_or(0, |record| record.absent().count(Class::DEAD))
+    /// The number of messages in an ordered key's lane, or `None` if others may still have to be sorted into it.
+    #[cfg(test)]
+    pub fn sorted_backlog(&self, key: &[u8]) -> Option<u64> {
+        let lanes = self.room.lanes;
+        let id = lanes.rules().lane_of_key(key);
+        overflow::lane_for(lanes, id).is_none().then(|| lanes.get(id).map_or(0, |lane| lane.backlog.count()))
     }
 
     /// The keys with the largest backlogs: up to `limit` for each reason to be held back, and as many that are not. `has_unread`

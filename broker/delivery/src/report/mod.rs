@@ -8,10 +8,10 @@ mod target;
 mod waiting;
 mod workload;
 
-pub use details::{Details, KeyBacklog, MessageReport};
+pub use details::{Details, MessageReport};
 pub use keys::{Held, KeyStanding};
 pub use obstacle::{MessageState, Obstacle};
 pub use progress::Report;
-pub use target::{Running, Target, Whereabouts};
+pub use target::{Running, Whereabouts};
 pub use waiting::{Blockage, Obstacles};
 pub use workload::{TaskLoad, Workload};

@@ -8,15 +8,7 @@ use crate::call::CallId;
 use crate::fail::single::{self, Reach};
 use crate::ids::id_of;
 use crate::ids::{Ordinal, ordinal};
-use crate::lanes::{CallState, Group, Lane, LaneId, Lanes, OpenCall};
-use crate::record::KeyPage;
-
-/// The messages that a command applies to.
-#[derive(Clone, Copy, Debug)]
-pub enum Target<'a> {
-    Message(MessageId),
-    Key(&'a [u8]),
-}
+use crate::lanes::{CallState, OpenCall};
 
 /// What [`Event::Interrupt`](crate::Event::Interrupt) would find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,27 +24,13 @@ pub enum Whereabouts {
     AwaitsWrite,
 }
 
-/// A message of a [`Target`] that is in a call.
+/// A message's place in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Running {
     pub call: CallId,
     /// How many unfinished messages precede it in the call.
     pub position: u64,
     pub is_condemned: bool,
-    /// The record has its present state, or need not have it because the message is redriven.
-    pub is_stored: bool,
-}
-
-impl Target<'_> {
-    fn includes(self, lanes: &Lanes, lane: LaneId, message: Ordinal) -> bool {
-        match self {
-            Self::Message(id) => ordinal(id) == message,
-            Self::Key(key) => {
-                let main = lanes.rules().lane_of_key(key);
-                lane == main || Group::of_parallel(main) == Some(Group::of(lane))
-            }
-        }
-    }
 }
 
 impl Details<'_> {
@@ -89,19 +67,13 @@ impl Details<'_> {
         self.calls.iter().flat_map(|call| &call.parts).flat_map(|(first, end)| *first..*end).map(id_of)
     }
 
-    /// How many messages of a key are being redriven.
-    pub fn redriven_of_key(&self, key: &[u8]) -> u64 {
-        let Some(redrives) = self.redrives else { return 0 };
-        let (ids, _) = KeyPage::first(key).lanes(redrives.lanes(), None, Ordinal::MAX);
-        ids.into_iter().filter_map(|id| redrives.lanes().get(id)).map(|lane| lane.backlog.count()).sum()
-    }
-
-    pub(crate) fn running(&self, target: Target<'_>) -> Vec<Running> {
+    pub(crate) fn running(&self, id: MessageId) -> Vec<Running> {
+        let at = ordinal(id);
         let mut running = Vec::new();
         for call in self.calls.iter() {
             // The messages that a job has overtaken are in its call, but only wait there.
-            if let (CallState::Ahead { ids, .. }, Target::Message(id)) = (&call.state, target) {
-                let outside = Running { call: call.id, position: 0, is_condemned: true, is_stored: true };
+            if let CallState::Ahead { ids, .. } = &call.state {
+                let outside = Running { call: call.id, position: 0, is_condemned: true };
                 running.extend(ids.contains(&id).then_some(outside));
                 continue;
             }
@@ -109,34 +81,24 @@ impl Details<'_> {
                 Some(redrives) if call.is_redelivery => redrives.lanes(),
                 _ => self.room.lanes,
             };
-            for &(id, to) in &call.lanes {
-                let Some(lane) = lanes.get(id) else { continue };
-                let sent = lane.backlog.front().iter().flat_map(|run| run.first..run.end()).take_while(|message| *message < to);
-                running.extend(sent.filter(|message| target.includes(lanes, id, *message)).map(|message| Running {
-                    call: call.id,
-                    position: position(call, message),
-                    is_condemned: message < lane.dead_to(),
-                    is_stored: call.is_redelivery || self.is_stored(lane, message),
-                }));
+            for lane in call.lanes.iter().filter(|(_, to)| at < *to).filter_map(|(lane, _)| lanes.get(*lane)) {
+                if lane.backlog.front().iter().any(|run| (run.first..run.end()).contains(&at)) {
+                    running.push(Running { call: call.id, position: position(call, at), is_condemned: at < lane.dead_to() });
+                }
             }
         }
         running
     }
 
-    /// The calls that still have this message from before a seek. They belong to no lane, so nothing has to be condemned or stored.
+    /// The calls that still have this message from before a seek. They belong to no lane, so nothing has to be condemned.
     pub fn running_since_seek(&self, id: MessageId) -> Vec<Running> {
         let at = ordinal(id);
         let position_in = |call: &OpenCall| match &call.state {
             CallState::Ahead { ids, .. } => ids.contains(&id).then_some(0),
             _ => call.parts.iter().any(|(first, end)| (*first..*end).contains(&at)).then(|| position(call, at)),
         };
-        let running = |call| Some(Running { position: position_in(call)?, call: call.id, is_condemned: true, is_stored: true });
+        let running = |call| Some(Running { position: position_in(call)?, call: call.id, is_condemned: true });
         self.calls.obsolete().iter().filter_map(running).collect()
-    }
-
-    fn is_stored(&self, lane: &Lane, message: Ordinal) -> bool {
-        let is_covered = self.room.record.is_some_and(|record| message <= record.end().after);
-        is_covered && lane.stored.is_some() && !lane.is_changed && !lane.is_in_write
     }
 }
 

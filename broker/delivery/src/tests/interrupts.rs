@@ -49,7 +49,6 @@ impl Model {
             if found == Whereabouts::InLane {
                 self.interrupted.insert(number);
                 self.disk.flush(&mut self.delivery, self.now);
-                assert!(self.delivery.running(Target::Message(message.id)).iter().all(|job| job.is_stored || !job.is_condemned));
             }
             if found == Whereabouts::AwaitsWrite && !self.disk.is_failing {
                 self.disk.store_record(&mut self.delivery, Occasion::Final, self.now);
@@ -70,11 +69,10 @@ fn only_the_interrupted_message_of_a_call_is_dead_lettered_also_after_a_crash() 
             let (call, ids) = fixture.next_call().unwrap();
             let target = ids[position];
             fixture.interrupt(target.timestamp);
-            let running = Running { call, position: position as u64, is_condemned: true, is_stored: false };
-            assert_eq!(fixture.delivery.running(Target::Message(target)), [running]);
+            let running = Running { call, position: position as u64, is_condemned: true };
+            assert_eq!(fixture.delivery.running(target), [running]);
             assert_eq!(fixture.store_letters(), []);
             fixture.disk.flush(&mut fixture.delivery, fixture.now);
-            assert!(fixture.delivery.running(Target::Message(target))[0].is_stored);
             if crashes {
                 fixture.restart();
             } else {
@@ -111,7 +109,7 @@ fn a_redriven_job_fails_alone() {
         fixture.delivery.handle(Event::Offered { slice, are_letters: true, refusal: None }, fixture.now);
         let (call, _) = fixture.next_call().unwrap();
         fixture.interrupt(2);
-        assert_eq!(fixture.delivery.running(Target::Message(id(2)))[0].call, call);
+        assert_eq!(fixture.delivery.running(id(2))[0].call, call);
         fixture.complete(call, Reply::Inconclusive);
         assert_eq!(fixture.consume_all(), [1, 3, 4, 5, 6, 7, 8].map(id));
         assert!((1..=8).all(|n| fixture.delivery.details().redriven(id(n)).unwrap().is_ok() == (n != 2)));
@@ -149,5 +147,23 @@ fn a_resume_ends_one_wait() {
         model.handle(Event::ResumeMessage(id_of(900)));
         model.run(1000);
         assert_eq!((model.log[900].consumed.len(), model.delivery.report().unfinished), (1, 999));
+    }
+}
+
+#[test]
+fn a_stored_id_makes_one_dead_letter_after_a_crash_unless_it_is_cancelled_too() {
+    for ordering in ORDERINGS {
+        let mut fixture = Fixture::new(ordering, 10, 1);
+        for (number, stop) in [(3, Stop::Skip), (5, Stop::Cancel), (5, Stop::Skip), (7, Stop::Skip), (7, Stop::Cancel)] {
+            fixture.delivery.handle(Event::Stop(id(number), stop), fixture.now);
+        }
+        fixture.restart();
+        let (mut sent, mut letters) = (Vec::new(), Vec::new());
+        for _ in 0..4 {
+            sent.extend(fixture.consume_all());
+            letters.extend(fixture.store_letters());
+        }
+        assert_eq!((sent, letters), ([1, 2, 4, 6, 8, 9, 10].map(id).to_vec(), vec![id(3)]), "{ordering:?}");
+        assert_eq!(fixture.checkpoint(), id(10));
     }
 }

@@ -135,6 +135,7 @@ impl Fixture {
                         request.slices.iter().flat_map(StoredSlice::messages).map(|m| m.unwrap().id).collect(),
                     ));
                 }
+                Action::Again => {}
                 other => panic!("{other:?}"),
             }
         }

@@ -201,22 +201,6 @@ impl Model {
         }
     }
 
-    /// Applies a command to every page of a key. Returns its messages and its waits.
-    pub(super) fn visit_key(&mut self, key: &'static [u8], command: fn(KeyPage<'static>) -> Event<'static>) -> (u64, u64) {
-        let mut sums = (0, 0);
-        let mut next = Some(KeyPage::first(key));
-        while let Some(page) = next {
-            let queries = self.delivery.queries(Rows::Key(page), self.now);
-            self.disk.scan(&mut self.delivery, queries, self.now).unwrap();
-            let backlog = self.delivery.details().key(page);
-            sums = (sums.0 + backlog.messages, sums.1 + backlog.waits);
-            next = backlog.next;
-            self.handle(command(page));
-            self.keep();
-        }
-        sums
-    }
-
     fn start(&mut self) {
         self.calls.clear();
         self.redeliveries.clear();
@@ -443,7 +427,7 @@ impl Model {
         }
     }
 
-    fn keep(&mut self) {
+    pub(super) fn keep(&mut self) {
         self.delivery.memory = self.memory;
         self.disk.keep(&mut self.delivery, self.now);
     }

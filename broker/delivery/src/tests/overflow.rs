@@ -1,6 +1,7 @@
 //! Keys that keep sending while their lanes are only in the record.
 
 use super::fairness::QUIET;
+use super::interrupts::leaked;
 use super::log::id_of;
 use super::record::{SMALL, deferred};
 use super::*;
@@ -45,8 +46,8 @@ fn unsorted_messages_count_as_unfinished_and_are_counted_when_they_disappear() {
     let mut model = overflowing();
     for (number, message) in model.log.iter().enumerate().skip(3 * KEYS as usize) {
         let key = message.key.to_be_bytes();
-        if model.delivery.details().key(KeyPage::first(&key)).unsorted_from.is_none() {
-            let queries = model.delivery.queries(Rows::Key(KeyPage::first(Vec::leak(key.into()))), model.now);
+        if model.delivery.details().sorted_backlog(&key).is_some() {
+            let queries = model.delivery.queries(Rows::Of { ids: &[], message: Some(leaked(model.message(number))) }, model.now);
             model.disk.scan(&mut model.delivery, queries, model.now).unwrap();
         }
         let details = model.delivery.details();
@@ -58,11 +59,7 @@ fn unsorted_messages_count_as_unfinished_and_are_counted_when_they_disappear() {
             is_quiet,
             "{number}"
         );
-        assert!(
-            details.key(KeyPage::first(&key)).unsorted_from.is_some()
-                || is_quiet
-                || details.key(KeyPage::first(&key)).messages == 4
-        );
+        assert!(is_quiet || details.sorted_backlog(&key).is_none_or(|messages| messages == 4));
     }
     model.live = model.log.len();
     model.regroup_steps = usize::MAX;
@@ -87,6 +84,6 @@ fn sorting_waits_for_the_end_of_a_burst_only_while_every_stored_key_waits() {
         let delivered = model.log.iter().filter(|message| message.key == 1000 && !message.consumed.is_empty()).count();
         assert_eq!((model.disk.lookups > 20, delivered), if has_recovered_key { (true, 4) } else { (false, 0) });
         model.run(600);
-        assert!((0..KEYS).all(|key| model.delivery.details().key(KeyPage::first(&key.to_be_bytes())).unsorted_from.is_none()));
+        assert!((0..KEYS).all(|key| model.delivery.details().sorted_backlog(&key.to_be_bytes()).is_some()));
     }
 }

@@ -1,6 +1,7 @@
 //! Keys and topics whose messages run in parallel.
 
 use super::fairness::QUIET;
+use super::interrupts::leaked;
 use super::log::{TOPIC, id_of};
 use super::*;
 
@@ -145,10 +146,21 @@ fn commands_reach_the_waiting_jobs_of_a_key_that_are_not_in_memory() {
     model.run(1);
     model.declines = Box::new(|_| None);
     model.allow_commands();
-    assert_eq!(model.visit_key(&[0, 0, 0, 0], Event::SkipKey), (3050, 3000));
+    let of_key = |key: u32| Selection::new(None, Some(&key.to_be_bytes()), MessageId::MAX.predecessor());
+    let (listed, counted) = model.list(&[of_key(0)], Listing::Uncounted);
+    assert_eq!((listed.len() as u64 + counted, model.list(&[of_key(0)], Listing::SetBack).0.len()), (3050, 3000));
+    model.handle(Event::SkipSelected(of_key(0)));
+    model.sweep();
     model.run(100);
     assert_eq!((model.letters.len(), model.delivery.report().unfinished), (3046, 700));
-    assert_eq!(model.visit_key(&[0, 0, 0, 1], Event::ResumeKey), (700, 700));
+    let (waiting, _) = model.list(&[of_key(1)], Listing::SetBack);
+    assert_eq!(waiting.len(), 700);
+    for number in waiting {
+        let message = leaked(model.message(number));
+        model.load(Rows::Holding(std::slice::from_ref(message)));
+        model.handle(Event::ResumeMessage(message.id));
+        model.keep();
+    }
     model.run(4000);
     assert_eq!(model.delivery.report().unfinished, 0);
 }

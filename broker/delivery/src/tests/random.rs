@@ -112,9 +112,7 @@ fn nothing_is_forgotten_while_deferred_keys_keep_sending() {
                 model.put((0..200).map(|_| fastrand::u32(..keys * 5 / 4)));
                 model.run(fastrand::u32(..1500));
             }
-            overflows += u32::from(
-                (0..keys).any(|key| model.delivery.details().key(KeyPage::first(&key.to_be_bytes())).unsorted_from.is_some()),
-            );
+            overflows += u32::from((0..keys).any(|key| model.delivery.details().sorted_backlog(&key.to_be_bytes()).is_none()));
             disturb(&mut model, 2);
         }
         recover(&mut model);
@@ -136,9 +134,7 @@ fn nothing_is_forgotten_while_a_crowd_is_sorted() {
             model.regroup_steps = fastrand::usize(..20);
             model.put((0..800).map(|_| fastrand::u32(..3000)));
             model.run(fastrand::u32(200..300));
-            crowds += u32::from(
-                (0..100_u32).any(|key| model.delivery.details().key(KeyPage::first(&key.to_be_bytes())).unsorted_from.is_some()),
-            );
+            crowds += u32::from((0..100_u32).any(|key| model.delivery.details().sorted_backlog(&key.to_be_bytes()).is_none()));
             if fastrand::u8(..4) == 0 {
                 model.crash_beside_workers();
             }

@@ -1,6 +1,7 @@
 //! Waiting costs disk and not progress, and a restart forgets nothing.
 
 use super::fairness::QUIET;
+use super::interrupts::leaked;
 use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -78,7 +79,9 @@ fn a_skipped_backlog_is_dead_lettered_in_one_ordered_batch_across_a_restart() {
     let mut fixture =
         Fixture::with(SubscriptionConfig { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() }, 50, 1);
     fixture.drain(|_| Reply::Deferred(HOUR));
-    fixture.delivery.handle(Event::SkipKey(KeyPage::first(b"0")), fixture.now);
+    fixture.delivery.handle(Event::SkipSelected(Selection::new(None, Some(b"0"), id(50))), fixture.now);
+    let first = leaked(fixture.chunk(id(1), 1).slices.remove(0));
+    fixture.delivery.poll(Demand::Sweep(std::slice::from_ref(first)), fixture.now);
     fixture.delivery.handle(Event::DeadLettered(id(1)), fixture.now);
     fixture.restart();
     let letters: Vec<MessageId> = fixture.delivery.letters(64, fixture.now).iter().map(|letter| letter.id).collect();

@@ -24,20 +24,20 @@ impl Model {
     }
 
     /// The listed messages that are selected, and the number of those that were only counted.
-    fn list(&self, selections: &[Selection], listing: Listing) -> (Vec<usize>, u64) {
+    pub(super) fn list(&self, selections: &[Selection], listing: Listing) -> (Vec<usize>, u64) {
         let mut census = self.complete_census(self.delivery.details().census_of(selections.to_vec(), listing, MessageId::MAX));
         let mut numbers = log::numbers(&census.take_listed().into());
         numbers.retain(|number| selections.iter().any(|one| one.matches(leaked(self.message(*number)))));
         (numbers, census.take_counts().iter().map(|(_, jobs)| jobs).sum())
     }
 
-    fn load(&mut self, rows: Rows<'static>) {
+    pub(super) fn load(&mut self, rows: Rows<'static>) {
         let queries = self.delivery.queries(rows, self.now);
         self.disk.scan(&mut self.delivery, queries, self.now).unwrap();
     }
 
     /// Does what the broker does, except that it reads nothing.
-    fn sweep(&mut self) {
+    pub(super) fn sweep(&mut self) {
         let (numbers, _) = self.list(self.delivery.details().skips(), Listing::Uncondemned);
         for page in numbers.chunks(20) {
             let mut left = Vec::from_iter(page.iter().map(|number| *leaked(self.message(*number))));

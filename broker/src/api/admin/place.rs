@@ -8,8 +8,7 @@ use hqueue_protocol::generated::TErrorCode;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
 use crate::refusal::Refusal;
-use crate::subscription::Uncancelled;
-use crate::subscription::{KeyUnskippable, SubscriptionWorker};
+use crate::subscription::{SubscriptionWorker, Unstopped};
 
 /// More than a worker takes to read its partition and wait for the letters, and less than a client's timeout of 30 s.
 pub(in crate::api) const PEER_TIMEOUT: Duration = Duration::from_secs(28);
@@ -33,47 +32,26 @@ impl Place<'_> {
         format!("partition {} of subscriber {}", self.partition, self.subscriber)
     }
 
-    pub(in crate::api) fn uncancelled(self, why: Uncancelled) -> Refusal {
+    pub(in crate::api) fn unstopped(self, why: Unstopped) -> Refusal {
         let place = self.name();
         match why {
-            Uncancelled::IsPulled => {
+            Unstopped::IsPulled => {
                 wrong_state(format!("subscriber {} pulls its messages, so the broker cannot keep one from it", self.subscriber))
             }
-            Uncancelled::NotYet => Refusal::busy(format!("{place} is still being read: repeat the command")),
-            Uncancelled::TooMany => {
-                Refusal::busy(format!("{place} is still working on earlier cancellations: repeat the command"))
+            Unstopped::NoDeadLetterQueue => wrong_state(format!("queue {} has no dead-letter queue", self.queue.name)),
+            Unstopped::NotYet => Refusal::busy(format!("{place} is still being read: repeat the command")),
+            Unstopped::TooMany => {
+                Refusal::busy(format!("{place} is still working on earlier cancellations or skips: repeat the command"))
             }
-            Uncancelled::AwaitsLetter => Refusal::busy(format!("{place} is storing the job's dead letter: repeat the command")),
-            Uncancelled::NotStored => Refusal::busy(format!(
-                "the cancellation applies to {place}, but could not be stored, so a restart would undo it: repeat the command"
+            Unstopped::AwaitsLetter => Refusal::busy(format!("{place} is storing the job's dead letter: repeat the command")),
+            Unstopped::NotStored => Refusal::busy(format!(
+                "the command applies to {place}, but could not be stored, so a restart would undo it: repeat it"
             )),
-            Uncancelled::MayBeRunning => {
+            Unstopped::MayBeRunning => {
                 Refusal::busy("the job does not start again, but a worker may still be running it: repeat the command")
             }
         }
     }
-
-    pub(in crate::api) fn unskippable(self, why: KeyUnskippable) -> Refusal {
-        let place = self.name();
-        match why {
-            KeyUnskippable::NotKeyed => not_keyed(self.subscriber),
-            KeyUnskippable::NoDeadLetterQueue => wrong_state(format!("queue {} has no dead-letter queue", self.queue.name)),
-            KeyUnskippable::SpanIsFull => {
-                wrong_state(format!("{place} cannot be read to its end: raise --max-span with set_subscriber"))
-            }
-            KeyUnskippable::NotYet => Refusal::busy(format!("{place} is still being read: repeat the command")),
-            KeyUnskippable::TooManySkips => wrong_state(format!(
-                "{place} has too many unfinished skips: repeat the command when their jobs have become dead letters"
-            )),
-            KeyUnskippable::NotStored => Refusal::busy(format!(
-                "the skip applies to {place}, but could not be stored, so a restart would undo it: repeat the command"
-            )),
-        }
-    }
-}
-
-pub(in crate::api) fn not_keyed(subscriber: &str) -> Refusal {
-    wrong_state(format!("subscriber {subscriber} does not have --ordering key: skip single messages with --partition"))
 }
 
 pub(in crate::api) fn wrong_state(message: String) -> Refusal {

@@ -7,22 +7,24 @@ use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use hqueue_json::JobSelector;
 use hqueue_metadata::Ordering;
-use hqueue_protocol::generated::{TEndedWaits, TSkippedJobs, TSkippedKey};
+use hqueue_protocol::generated::{TEndedWaits, TInterrupted, TSkippedJobs, TSkippedKey};
 use hqueue_protocol::rpc;
 use tokio::time::{Instant, sleep};
 
 use super::delayed_jobs::DelayedJobs;
 use super::jobs::{CONCURRENT_PARTITIONS, SEARCH_TIME};
-use super::place::{PEER_TIMEOUT, Place, not_keyed, wrong_state};
+use super::place::{PEER_TIMEOUT, Place, wrong_state};
 use super::selector::read_selector;
+use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
-use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
 use crate::peer::ask;
-use crate::peer::calls::{Affected, CommandJobs, InterruptOwnedKey, JobCommand, ResumeOwnedKey, Sequences, SkipOwnedKey};
+use crate::peer::calls::{
+    Affected, CommandJobs, InterruptOwnedKey, Interrupted, JobCommand, OwnedKey, ResumeOwnedKey, Sequences, SkipOwnedKey,
+};
 use crate::refusal::Refusal;
-use crate::subscription::{Commands, Selected, SkippedKey};
+use crate::subscription::{Selected, SelectedCount, SkippedJobs};
 use crate::wire::to_i64;
 
 /// How long a partition may take to load its record. It is less than the time for which another broker waits.
@@ -47,7 +49,7 @@ impl SelectedJobs {
         let plan = self.plan(&queue, &args.subscriber, selector.clone(), skip_or_count(args.dry_run)).await?;
         let (skipped, (delayed, is_delayed_exact)) =
             tokio::join!(self.run(&queue, plan), self.delayed.count(context, &queue, selector));
-        let Affected { count, remaining, is_lower_bound } = skipped?;
+        let Affected { count, remaining, is_lower_bound, .. } = skipped?;
         Ok(TSkippedJobs::new(to_i64(count), to_i64(remaining), !is_lower_bound, delayed, is_delayed_exact))
     }
 
@@ -59,26 +61,32 @@ impl SelectedJobs {
         Ok(TEndedWaits::new(to_i64(resumed.count), !resumed.is_lower_bound))
     }
 
-    /// Unlike [`skip`](Self::skip), this method requires key ordering.
     pub async fn skip_key(&self, _: RequestContext, args: rpc::SkipKeyArgs) -> Result<TSkippedKey, Refusal> {
-        let queue = self.broker.registry.find(&args.queue_name).await?;
-        let plan = self.plan(&queue, &args.subscriber, of_key(&args.key), skip_or_count(args.dry_run)).await?;
-        if !plan.is_whole_key {
-            return Err(not_keyed(&plan.subscriber));
-        }
-        let skipped = self.run(&queue, plan).await?;
+        let skipped = self.command_key(&args.queue_name, &args.subscriber, args.key, skip_or_count(args.dry_run)).await?;
         Ok(TSkippedKey::new(to_i64(skipped.count), to_i64(skipped.remaining)))
     }
 
-    /// Unlike [`resume`](Self::resume), this method requires key ordering.
+    pub async fn interrupt_key(&self, _: RequestContext, args: rpc::InterruptKeyArgs) -> Result<TInterrupted, Refusal> {
+        let command = JobCommand::Interrupt { is_dry_run: args.dry_run };
+        let skipped = self.command_key(&args.queue_name, &args.subscriber, args.key, command).await?;
+        Ok(TInterrupted::new(to_i64(skipped.count), to_i64(skipped.running), to_i64(skipped.remaining)))
+    }
+
     pub async fn resume_key(&self, _: RequestContext, args: rpc::ResumeKeyArgs) -> Result<TEndedWaits, Refusal> {
-        let queue = self.broker.registry.find(&args.queue_name).await?;
-        let plan = self.plan(&queue, &args.subscriber, of_key(&args.key), JobCommand::Resume).await?;
-        if !plan.is_whole_key {
-            let subscriber = plan.subscriber;
-            return Err(wrong_state(format!("subscriber {subscriber} does not have --ordering key: resume it without --key")));
+        let resumed = self.command_key(&args.queue_name, &args.subscriber, args.key, JobCommand::Resume).await?;
+        Ok(TEndedWaits::new(to_i64(resumed.count), !resumed.is_lower_bound))
+    }
+
+    /// The methods that take a key in place of a selector require key ordering.
+    async fn command_key(&self, queue: &[u8], subscriber: &[u8], key: Vec<u8>, command: JobCommand) -> Result<Affected, Refusal> {
+        let queue = self.broker.registry.find(queue).await?;
+        let name = String::from_utf8_lossy(subscriber);
+        if self.records.require(&queue, &name).await?.options.ordering != Ordering::Key {
+            let advice =
+                if command == JobCommand::Resume { "resume it without --key" } else { "skip single messages with --partition" };
+            return Err(wrong_state(format!("subscriber {name} does not have --ordering key: {advice}")));
         }
-        Ok(TEndedWaits::new(to_i64(self.run(&queue, plan).await?.count), true))
+        self.run(&queue, self.plan(&queue, subscriber, JobSelector::new(None, Some(key)), command).await?).await
     }
 
     /// Carries out any command in all partitions of the subscriber.
@@ -91,7 +99,7 @@ impl SelectedJobs {
         later_puts: Sequences,
     ) -> Result<Affected, Refusal> {
         let plan = self.plan(queue, subscriber.as_bytes(), selector, command).await?;
-        self.run(queue, CommandJobs { is_whole_key: false, later_puts, ..plan }).await
+        self.run(queue, CommandJobs { later_puts, ..plan }).await
     }
 
     pub async fn command_local(&self, _: RequestContext, jobs: CommandJobs) -> Result<Affected, Refusal> {
@@ -99,34 +107,18 @@ impl SelectedJobs {
     }
 
     pub async fn skip_key_local(&self, _: RequestContext, SkipOwnedKey(part): SkipOwnedKey) -> Result<(u64, u64), Refusal> {
-        let InterruptOwnedKey { queue, subscriber, key, is_dry_run, partitions } = part;
-        let command = skip_or_count(is_dry_run);
-        let jobs = CommandJobs {
-            queue,
-            subscriber,
-            selector: of_key(&key),
-            command,
-            partitions,
-            is_whole_key: true,
-            later_puts: Sequences::new(),
-        };
-        let skipped = self.run_local(jobs).await?;
+        let skipped = self.run_local(CommandJobs::of_key(skip_or_count(part.is_dry_run), part.part)).await?;
         Ok((skipped.count, skipped.remaining))
     }
 
-    pub async fn resume_key_local(&self, _: RequestContext, part: ResumeOwnedKey) -> Result<u64, Refusal> {
-        let ResumeOwnedKey { queue, subscriber, key, partitions } = part;
-        let command = JobCommand::Resume;
-        let jobs = CommandJobs {
-            queue,
-            subscriber,
-            selector: of_key(&key),
-            command,
-            partitions,
-            is_whole_key: true,
-            later_puts: Sequences::new(),
-        };
-        Ok(self.run_local(jobs).await?.count)
+    pub async fn interrupt_key_local(&self, _: RequestContext, part: InterruptOwnedKey) -> Result<Interrupted, Refusal> {
+        let command = JobCommand::Interrupt { is_dry_run: part.is_dry_run };
+        let Affected { count, running, remaining, .. } = self.run_local(CommandJobs::of_key(command, part.part)).await?;
+        Ok(Interrupted { messages: count, running, remaining })
+    }
+
+    pub async fn resume_key_local(&self, _: RequestContext, ResumeOwnedKey(part): ResumeOwnedKey) -> Result<u64, Refusal> {
+        Ok(self.run_local(CommandJobs::of_key(JobCommand::Resume, part)).await?.count)
     }
 
     async fn plan(
@@ -138,17 +130,12 @@ impl SelectedJobs {
     ) -> Result<CommandJobs, Refusal> {
         let subscriber = String::from_utf8_lossy(subscriber).into_owned();
         let record = self.records.require(queue, &subscriber).await?;
-        let is_whole_key = selector.only_key().is_some() && record.options.ordering == Ordering::Key;
-        let partitions = queue.partitions_or_all(&record.partitions);
-        Ok(CommandJobs {
-            queue: queue.name.to_string(),
-            subscriber,
-            selector,
-            command,
-            partitions,
-            is_whole_key,
-            later_puts: Sequences::new(),
-        })
+        // A script with an unset variable would otherwise skip most jobs.
+        let is_too_wide = selector.only_key().is_some_and(<[u8]>::is_empty)
+            && record.options.ordering == Ordering::Key
+            && record.options.is_keyless_parallel();
+        let partitions = if is_too_wide { Vec::new() } else { queue.partitions_or_all(&record.partitions) };
+        Ok(CommandJobs { queue: queue.name.to_string(), subscriber, selector, command, partitions, later_puts: Sequences::new() })
     }
 
     /// Nothing changes if a partition is known to be offline.
@@ -156,22 +143,20 @@ impl SelectedJobs {
         let router = &self.broker.router;
         let command = plan.command;
         let consequence = match command {
-            JobCommand::Count | JobCommand::Skip => "nothing is skipped",
+            JobCommand::Count | JobCommand::Skip | JobCommand::Interrupt { .. } => "nothing is skipped",
             JobCommand::Resume => "nothing is resumed",
             JobCommand::CountWaiting => "nothing is retried",
             JobCommand::Cancel | JobCommand::CancelAgain => "no queued job is cancelled",
         };
-        if plan.is_whole_key {
-            // 0.1.6 ignores the field, and its count would be a lower bound.
-            router.placement().require_upgraded("skipping or resuming a key")?;
-        }
         let mut parts = Vec::new();
         for (owner, partitions) in router.by_owner(queue, plan.partitions.clone(), consequence)? {
             parts.push(self.run_at(owner, CommandJobs { partitions, ..plan.clone() }));
         }
         let affected = total(join_all(parts).await).map_err(|refusal| {
             let effect = match command {
-                JobCommand::Skip => "; messages in other partitions may have been skipped",
+                JobCommand::Skip | JobCommand::Interrupt { is_dry_run: false } => {
+                    "; messages in other partitions may have been skipped"
+                }
                 JobCommand::Cancel | JobCommand::CancelAgain => "; jobs in other partitions may have been cancelled",
                 _ => "",
             };
@@ -183,14 +168,18 @@ impl SelectedJobs {
 
     async fn run_at(&self, owner: Option<String>, part: CommandJobs) -> Result<Affected, Refusal> {
         let Some(address) = owner else { return self.run_local(part).await };
-        ask(&self.broker.router.peer(&address)?.within(PEER_TIMEOUT), part).await
+        let peer = self.broker.router.peer(&address)?.within(PEER_TIMEOUT);
+        let JobCommand::Interrupt { is_dry_run } = part.command else { return ask(&peer, part).await };
+        let CommandJobs { queue, subscriber, selector, partitions, .. } = part;
+        let part = OwnedKey { queue, subscriber, key: selector.key.unwrap_or_default(), partitions };
+        let Interrupted { messages, running, remaining } = ask(&peer, InterruptOwnedKey { part, is_dry_run }).await?;
+        Ok(Affected { count: messages, running, remaining, is_lower_bound: false })
     }
 
     async fn run_local(&self, jobs: CommandJobs) -> Result<Affected, Refusal> {
         let queue = self.broker.registry.find(jobs.queue.as_bytes()).await?;
-        let concurrency = match (jobs.command, jobs.is_whole_key) {
-            (JobCommand::Count | JobCommand::CountWaiting, false) => CONCURRENT_PARTITIONS,
-            (JobCommand::Resume, true) => CONCURRENT_REQUESTS,
+        let concurrency = match jobs.command {
+            JobCommand::Count | JobCommand::CountWaiting => CONCURRENT_PARTITIONS,
             // Each partition may take most of the client's timeout, and none may be left out.
             _ => usize::MAX,
         };
@@ -204,53 +193,41 @@ impl SelectedJobs {
         if *command == JobCommand::Resume {
             return self.resume_in(place, part, began + LOAD_TIMEOUT).await;
         }
-        let is_dry_run = *command == JobCommand::Count;
         let (_guard, worker) = place.enter()?;
-        if let Some(key) = whole_key(part) {
-            let skipped = Commands(&worker).skip_key(key, is_dry_run).await;
-            let SkippedKey { messages, remaining } = skipped.map_err(|why| place.unskippable(why))?;
-            if !is_dry_run && messages > 0 {
-                self.broker.checkpoints.write_now(&worker).await;
-            }
-            return Ok(Affected { count: messages, remaining, is_lower_bound: false });
-        }
         let mut selected = Selected::new(&worker, selector.topic.as_deref(), selector.key.as_deref());
         if *command == JobCommand::CancelAgain {
             selected = selected.only_released(part.later_puts.get(&place.partition).copied().unwrap_or(u64::MAX));
         }
-        let counted = match command {
-            JobCommand::Skip => {
-                let skipped = selected.skip().await.map_err(|why| place.unskippable(why))?;
-                return Ok(Affected { count: skipped.messages, remaining: skipped.remaining, is_lower_bound: !skipped.is_exact });
-            }
+        let skip = async |interrupts, is_dry_run| {
+            let skipped = selected.skip(interrupts, is_dry_run).await.map_err(|why| place.unstopped(why))?;
+            let SkippedJobs { messages, is_exact, running, remaining } = skipped;
+            Ok(Affected { count: messages, running, remaining, is_lower_bound: !is_exact })
+        };
+        let counted = match *command {
+            JobCommand::Skip => return skip(false, false).await,
+            JobCommand::Interrupt { is_dry_run } => return skip(true, is_dry_run).await,
             JobCommand::CancelAgain => None,
             _ if began.elapsed() >= SEARCH_TIME => None,
             JobCommand::CountWaiting => Some(selected.count_waiting().await),
             _ => Some(selected.count().await),
         };
         if matches!(command, JobCommand::Cancel | JobCommand::CancelAgain) {
-            selected.cancel().await.map_err(|why| place.uncancelled(why))?;
+            selected.cancel().await.map_err(|why| place.unstopped(why))?;
         }
         let count = counted.map_or(0, |counted| counted.messages);
-        Ok(Affected { count, remaining: count, is_lower_bound: counted.is_none_or(|counted| !counted.is_exact) })
+        Ok(Affected { count, running: 0, remaining: count, is_lower_bound: counted.is_none_or(|counted| !counted.is_exact) })
     }
 
     async fn resume_in(&self, place: Place<'_>, part: &CommandJobs, deadline: Instant) -> Result<Affected, Refusal> {
         let selector = &part.selector;
         loop {
             if let Ok((_guard, worker)) = place.enter() {
-                let waits = match whole_key(part) {
-                    Some(key) => Commands(&worker).resume_key(key).await.map(|count| (count, true)),
-                    None => Selected::new(&worker, selector.topic.as_deref(), selector.key.as_deref())
-                        .resume()
-                        .await
-                        .map(|ended| (ended.messages, ended.is_exact)),
-                };
-                if let Some((count, is_exact)) = waits {
+                let selected = Selected::new(&worker, selector.topic.as_deref(), selector.key.as_deref());
+                if let Some(SelectedCount { messages: count, is_exact }) = selected.resume().await {
                     if count > 0 {
                         self.broker.checkpoints.write_now(&worker).await;
                     }
-                    return Ok(Affected { count, remaining: 0, is_lower_bound: !is_exact });
+                    return Ok(Affected { count, is_lower_bound: !is_exact, ..Affected::default() });
                 }
             }
             if Instant::now() >= deadline {
@@ -265,19 +242,12 @@ const fn skip_or_count(is_dry_run: bool) -> JobCommand {
     if is_dry_run { JobCommand::Count } else { JobCommand::Skip }
 }
 
-fn whole_key(jobs: &CommandJobs) -> Option<&[u8]> {
-    jobs.selector.only_key().filter(|_| jobs.is_whole_key)
-}
-
-fn of_key(key: &[u8]) -> JobSelector {
-    JobSelector::new(None, Some(key.to_vec()))
-}
-
 fn total(parts: Vec<Result<Affected, Refusal>>) -> Result<Affected, Refusal> {
     let mut sum = Affected::default();
     for part in parts {
         let part = part?;
         sum.count += part.count;
+        sum.running += part.running;
         sum.remaining += part.remaining;
         sum.is_lower_bound |= part.is_lower_bound;
     }
@@ -292,7 +262,7 @@ fn log(jobs: &CommandJobs, count: u64) {
     let subject = if topic.is_some() { "topic" } else { "key" };
     if *command == JobCommand::Resume {
         tracing::info!(queue, subscriber, topic, waits = count, "{subject} resumed");
-    } else if *command == JobCommand::Skip && count > 0 {
+    } else if matches!(command, JobCommand::Skip | JobCommand::Interrupt { is_dry_run: false }) && count > 0 {
         tracing::info!(queue, subscriber, topic, messages = count, "messages of a {subject} skipped by command");
     }
 }

@@ -25,7 +25,7 @@ use crate::partition::{Found, look_up};
 use crate::peer::job_calls::{ChangeLetters, ChangeOwnedJob, ChangedJob, Denials, LetterChange, Verb};
 use crate::peer::{Access, Origin, ask, not_owner};
 use crate::refusal::Refusal;
-use crate::subscription::{Cancelled, Commands, Uncancelled, WORKER_SUBSCRIBERS};
+use crate::subscription::{Cancelled, Commands, Unstopped, WORKER_SUBSCRIBERS};
 
 /// The waits before the command starts over. A job passes through three places at most, and a release takes a few syncs.
 const WAITS: [Duration; 4] = [Duration::ZERO, Duration::ZERO, Duration::from_millis(100), Duration::from_millis(400)];
@@ -196,7 +196,7 @@ impl Change<'_> {
         }
         let (_guard, worker) = self.place.enter()?;
         let commands = Commands(&worker);
-        let refusal = |why| self.place.uncancelled(why);
+        let refusal = |why| self.place.unstopped(why);
         let is_retried = outcome.letter == LetterState::Pending;
         // A crash or a replay can put a job that has a letter back into its lane. That letter could still be retried.
         let is_left_over = outcome.is_cancelled() && outcome.letter == LetterState::Dead;
@@ -267,7 +267,7 @@ impl Change<'_> {
         let Some(message) = slice.messages().flatten().next() else { return Ok(Step::StartOver) };
         let (_guard, worker) = self.place.enter()?;
         let commands = Commands(&worker);
-        commands.resume_message(&message).await.ok_or_else(|| self.place.uncancelled(Uncancelled::NotYet))?;
+        commands.resume_message(&message).await.ok_or_else(|| self.place.unstopped(Unstopped::NotYet))?;
         if !commands.confirm().await {
             return Err(Refusal::busy(format!(
                 "the retry of job {} could not be stored, so a restart would undo it: repeat the command",

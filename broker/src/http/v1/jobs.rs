@@ -154,7 +154,7 @@ async fn interrupt(
             call!(client.job_commands.interrupt(rpc::InterruptMessageArgs { queue_name, subscriber, partition, id, dry_run }))?
         }
         Interrupt { partition: None, id: None, key: Some(key) } => {
-            call!(client.job_commands.interrupt_key(rpc::InterruptKeyArgs { queue_name, subscriber, key: key.into(), dry_run }))?
+            call!(client.selected_jobs.interrupt_key(rpc::InterruptKeyArgs { queue_name, subscriber, key: key.into(), dry_run }))?
         }
         _ => return Err(Problem::invalid("give either `partition` and `id`, or `key`")),
     };

@@ -48,12 +48,11 @@ pub use backlog::workload::Workload;
 #[cfg(test)]
 pub use checks::STATES_BUILT;
 pub use commands::Commands;
-pub use commands::by_message::{KeyUnskippable, SkippedKey, Unskippable};
-pub use commands::by_task::Selected;
 #[cfg(test)]
-pub use commands::cancel::CANCELS_WITHOUT_STORING;
-pub use commands::cancel::{Cancelled, Uncancelled};
-pub use commands::interrupt::{Interrupted, Uninterrupted};
+pub use commands::by_id::CANCELS_WITHOUT_STORING;
+pub use commands::by_id::{Cancelled, Unstopped};
+pub use commands::by_message::Unskippable;
+pub use commands::by_task::{Selected, SelectedCount, SkippedJobs};
 pub use commands::jobs::list_jobs;
 pub use commands::redrive::{NO_ANSWER, REDELIVERY_PATIENCE};
 pub use commands::unfinished::{SeekPlan, Unfinished};

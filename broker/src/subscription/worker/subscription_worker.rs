@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::backlog::store_counts::LastTally;
 use super::cell::{StateCell, StateGuard};
-use super::commands::cancelled_ids;
+use super::commands::stopped_ids;
 use super::commands::{CommandSignal, sweeper};
 use super::context::WorkerContext;
 use super::dead_letters::{RemovalLock, removal, writer};
@@ -164,7 +164,7 @@ impl SubscriptionWorker {
         writer::schedule(self, &mut state);
         removal::schedule(self, &mut state);
         sweeper::schedule(self, &mut state);
-        cancelled_ids::schedule(self, &mut state);
+        stopped_ids::schedule(self, &mut state);
         self.schedule(state);
         result
     }

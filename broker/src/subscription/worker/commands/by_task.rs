@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use hqueue_delivery::{Event, Listing, Need, Rows, Selection};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::Completed;
-use super::by_message::KeyUnskippable;
-use super::cancel::Uncancelled;
-use super::inventory::{Inventory, messages_of};
+use super::by_id::Unstopped;
+use super::inventory::{Inventory, messages_of, read_from};
 use super::jobs::waiting_job;
+use super::{Commands, Completed};
 use crate::subscription::report::Jobs;
 use crate::subscription::worker::progress;
 use crate::subscription::worker::progress::keeper::{self, Keeper, PAGE_JOBS};
@@ -43,6 +43,8 @@ pub struct SelectedCount {
 pub struct SkippedJobs {
     pub messages: u64,
     pub is_exact: bool,
+    /// How many of them were running, if they were to be interrupted.
+    pub running: u64,
     /// How many of them are not stored as dead letters yet.
     pub remaining: u64,
 }
@@ -98,41 +100,68 @@ impl<'a> Selected<'a> {
         Jobs { waiting: waiting.collect(), has_more_waiting: found.len() > limit, ..Jobs::default() }
     }
 
-    /// Keeps them from being sent, and waits a while for their dead letters.
-    pub async fn skip(&self) -> Result<SkippedJobs, KeyUnskippable> {
+    /// Keeps them from being sent, and waits a while for their dead letters. If it `interrupts`, that includes redriven jobs that are running.
+    pub async fn skip(&self, interrupts: bool, is_dry_run: bool) -> Result<SkippedJobs, Unstopped> {
         let worker = self.worker;
         if !worker.context.can_dead_letter() {
-            return Err(KeyUnskippable::NoDeadLetterQueue);
+            return Err(Unstopped::NoDeadLetterQueue);
         }
-        let selection = self.selection.ok_or(KeyUnskippable::NotYet)?;
-        let SelectedCount { messages, is_exact } = self.count().await;
-        if messages == 0 && is_exact {
-            return Ok(SkippedJobs { messages, is_exact, remaining: 0 });
+        let selection = self.selection.ok_or(Unstopped::NotYet)?;
+        let SelectedCount { mut messages, is_exact } = self.count().await;
+        let is_needed = !is_dry_run && (messages > 0 || !is_exact);
+        if is_needed {
+            worker.update(|state| add_selection(state, Event::SkipSelected(selection)))?;
+            self.store_checkpoint().await?;
         }
-        worker.update(|state| add_selection(state, Event::SkipSelected(selection)))?;
-        self.store_checkpoint().await?;
-        let is_over = |state: &WorkerState| {
-            !(state.commands.sweeping.is_running || state.delivery.needs(Need::Letters) || state.delivery.needs(Need::Scan))
+        let slices = if interrupts { self.running(selection).await.ok_or(Unstopped::MayBeRunning)? } else { Vec::new() };
+        let jobs: Vec<_> = messages_of(&slices).collect();
+        let commands = Commands(worker);
+        messages += jobs.iter().filter(|job| commands.has_redrive_of(job.id)).count() as u64;
+        let skipped = SkippedJobs { messages, is_exact, running: messages.min(jobs.len() as u64), remaining: messages };
+        if is_dry_run || (!is_needed && jobs.is_empty()) {
+            return Ok(skipped);
+        }
+        let deadline = Instant::now() + LETTERS_WAIT;
+        for job in &jobs {
+            commands.stop_handler(job, deadline).await?;
+        }
+        let is_running = |state: &WorkerState| jobs.iter().any(|job| !state.delivery.running(job.id).is_empty());
+        let is_sweeping = |state: &WorkerState| {
+            state.commands.sweeping.is_running || state.delivery.needs(Need::Letters) || state.delivery.needs(Need::Scan)
         };
         // The command reports what remains at the deadline.
-        let _ = timeout(LETTERS_WAIT, worker.until(is_over)).await;
+        let _ = timeout_at(deadline, worker.until(|state| !is_sweeping(state) && !is_running(state))).await;
         let left = self.count_listed(Listing::Uncounted, RECOUNT_WAIT).await;
         worker.context.checkpoints.write_now(worker).await;
-        Ok(SkippedJobs { messages, is_exact, remaining: if left.is_exact { left.messages.min(messages) } else { messages } })
+        let remaining = left.messages.max(is_running(&worker.lock()).into());
+        Ok(SkippedJobs { remaining: if left.is_exact { remaining.min(messages) } else { messages }, ..skipped })
+    }
+
+    /// Those that are in calls. Returns `None` if the log cannot be read.
+    async fn running(&self, selection: Selection) -> Option<Vec<StoredSlice>> {
+        let mut ids = BTreeSet::from_iter(Commands(self.worker).in_calls());
+        let mut jobs = Vec::new();
+        while let Some((first, last)) = ids.first().zip(ids.last()) {
+            let (slices, read_to) = read_from(self.worker, *first..=*last).await.ok()?;
+            for slice in slices {
+                jobs.extend(slice.runs(|job| ids.contains(&job.id) && selection.matches(job)).ok()?);
+            }
+            ids = ids.split_off(&read_to.successor());
+        }
+        Some(jobs)
     }
 
     /// Keeps them from being sent, also after a restart. They end without dead letters, in the background.
-    pub async fn cancel(&self) -> Result<(), Uncancelled> {
-        let selection = self.selection.ok_or(Uncancelled::NotYet)?;
+    pub async fn cancel(&self) -> Result<(), Unstopped> {
+        let selection = self.selection.ok_or(Unstopped::NotYet)?;
         if self.worker.lock().progress.is_pulled() {
-            return Err(Uncancelled::IsPulled);
+            return Err(Unstopped::IsPulled);
         }
         // Otherwise a crash would put the jobs that have just ended under the selection. A record that cannot be written must not keep an
         // operator from stopping jobs.
         keeper::confirm(self.worker).await;
-        let added = self.worker.update(|state| add_selection(state, Event::CancelSelected(selection)));
-        added.map_err(|why| if why == KeyUnskippable::TooManySkips { Uncancelled::TooMany } else { Uncancelled::NotYet })?;
-        self.store_checkpoint().await.map_err(|_| Uncancelled::NotStored)
+        self.worker.update(|state| add_selection(state, Event::CancelSelected(selection)))?;
+        self.store_checkpoint().await
     }
 
     /// Counts those that wait for another attempt, or for an operator.
@@ -195,14 +224,14 @@ impl<'a> Selected<'a> {
         found
     }
 
-    async fn store_checkpoint(&self) -> Result<(), KeyUnskippable> {
-        if progress::store_checkpoint(self.worker).await { Ok(()) } else { Err(KeyUnskippable::NotStored) }
+    async fn store_checkpoint(&self) -> Result<(), Unstopped> {
+        if progress::store_checkpoint(self.worker).await { Ok(()) } else { Err(Unstopped::NotStored) }
     }
 }
 
-fn add_selection(state: &mut WorkerState, event: Event<'_>) -> Result<(), KeyUnskippable> {
+fn add_selection(state: &mut WorkerState, event: Event<'_>) -> Result<(), Unstopped> {
     if state.is_closed() || !state.delivery.report().phase.uses_record() {
-        return Err(KeyUnskippable::NotYet);
+        return Err(Unstopped::NotYet);
     }
     let is_full =
         |state: &WorkerState| state.delivery.details().skips().len() + state.delivery.details().cancels().len() >= MAX_SKIPS;
@@ -213,7 +242,7 @@ fn add_selection(state: &mut WorkerState, event: Event<'_>) -> Result<(), KeyUns
     }
     state.commands.sweeping.is_due = true;
     if is_full(state) {
-        return Err(KeyUnskippable::TooManySkips);
+        return Err(Unstopped::TooMany);
     }
     state.handle(event);
     state.checkpoint.touch();

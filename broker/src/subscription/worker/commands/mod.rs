@@ -7,22 +7,21 @@
 //! For example, `skip --task mail` arrives in `by_task`. It counts the matching jobs with an `inventory`, and stores the selection in the
 //! checkpoint, so that none of them is sent from then on. `sweeper` then makes dead letters of them in the background, a page at a time.
 //!
-//! `by_message` has the commands about one message or key, and `redrive` those that send a message once more. `interrupt` also stops
-//! running handlers, whose calls `cancellation` follows. `cancel` stores a job's id as `by_task` stores a selection, and
-//! `cancelled_ids` sweeps those jobs. `retry` offers the attempts of dead jobs. `jobs` and `candidates` list jobs, and `unfinished` says what
+//! `by_id` stores a job's id as `by_task` stores a selection, and `stopped_ids` sweeps those jobs. Both can also interrupt running handlers,
+//! whose calls `cancellation` follows. `by_message` skips a blocking message or ends its wait, and `redrive` sends a message once more.
+//! `retry` offers the attempts of dead jobs. `jobs` and `candidates` list jobs, and `unfinished` says what
 //! a seek would drop.
 
+pub mod by_id;
 pub mod by_message;
 pub mod by_task;
-pub mod cancel;
 mod cancellation;
-pub mod cancelled_ids;
 mod candidates;
-pub mod interrupt;
 pub mod inventory;
 pub mod jobs;
 pub mod redrive;
 mod retry;
+pub mod stopped_ids;
 pub mod sweeper;
 pub mod unfinished;
 
@@ -35,10 +34,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use self::cancellation::Cancellations;
-use self::cancelled_ids::CancelledIds;
+use self::stopped_ids::StoppedIds;
 use super::subscription_worker::SubscriptionWorker;
 
-/// The commands about single messages and keys.
+/// The commands about single messages.
 #[derive(Debug)]
 pub struct Commands<'a>(pub &'a Arc<SubscriptionWorker>);
 
@@ -46,7 +45,7 @@ pub struct Commands<'a>(pub &'a Arc<SubscriptionWorker>);
 pub struct CommandState {
     sweeping: Sweeping,
     cancellations: Cancellations,
-    cancelled_ids: CancelledIds,
+    stopped_ids: StoppedIds,
 }
 
 /// The state of the task in `sweeper`.
@@ -88,11 +87,11 @@ impl CommandState {
         let details = delivery.details();
         let is_due = !(details.skips().is_empty() && details.cancels().is_empty());
         let sweeping = Sweeping { is_due, is_running: false, completed: Completed::default(), awaited_calls: BTreeSet::new() };
-        Self { sweeping, cancellations: Cancellations::default(), cancelled_ids: CancelledIds::new(delivery) }
+        Self { sweeping, cancellations: Cancellations::default(), stopped_ids: StoppedIds::new(delivery) }
     }
 
     pub const fn can_rest(&self) -> bool {
-        !self.sweeping.is_running && self.cancelled_ids.can_rest()
+        !self.sweeping.is_running && self.stopped_ids.can_rest()
     }
 
     /// Whether an operator has interrupted a message that this call still has.
@@ -108,7 +107,7 @@ impl CommandState {
     pub fn observe(&mut self, event: &Event<'_>) {
         self.sweeping.observe(event);
         self.cancellations.observe(event);
-        self.cancelled_ids.observe(event);
+        self.stopped_ids.observe(event);
     }
 }
 

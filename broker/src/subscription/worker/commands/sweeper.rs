@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Listing, Need, Occasion, Rows, Selection, Swept, Target};
+use hqueue_delivery::{Action, Demand, Listing, Need, Occasion, Rows, Selection, Swept};
 use hqueue_protocol::stored::StoredMessage;
 use tokio::time::{Instant, sleep};
 
@@ -122,7 +122,7 @@ pub(super) async fn sweep(
     on_swept: impl Fn(&mut WorkerState, &StoredMessage<'_>),
 ) -> Option<Found> {
     // Under `--max-span`, the first jobs of the page can make room for the others.
-    let is_collected = ahead::collect(worker, None, jobs.last()?.id, Instant::now() + COLLECT_WAIT).await.is_ok();
+    let is_collected = ahead::collect(worker, jobs.last()?.id, Instant::now() + COLLECT_WAIT).await.is_ok();
     // A cancelled job is counted for its task, which no worker may have declared.
     for job in jobs.chunk_by(|one, next| one.topic == next.topic).flat_map(<[_]>::first) {
         worker.context.reporter.tasks.admit(job.topic);
@@ -160,7 +160,7 @@ fn sweep_round(state: &mut WorkerState, jobs: &[StoredMessage<'_>]) -> Option<Sw
         return None;
     }
     let Some(Action::Swept(swept)) = state.poll(Demand::Sweep(jobs)) else { return None };
-    let running = swept.running.iter().flat_map(|id| state.delivery.running(Target::Message(*id)));
+    let running = swept.running.iter().flat_map(|id| state.delivery.running(*id));
     state.commands.sweeping.awaited_calls.extend(running.map(|job| job.call));
     Some(swept)
 }

@@ -110,10 +110,6 @@ impl ProgressState {
         self.scan_failure.as_ref().or(self.write_failure.as_ref()).map(|failure| failure.reason.as_str())
     }
 
-    pub const fn has_failed_to_write(&self) -> bool {
-        self.write_failure.is_some()
-    }
-
     pub fn damage(&self) -> Option<&RecordDamage> {
         self.damage.as_deref()
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_delivery::{Action, Demand, Event, KeyPage, Need};
+use hqueue_delivery::{Action, Demand, Event, Need};
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -81,16 +81,10 @@ async fn run(worker: Arc<SubscriptionWorker>) {
     }
 }
 
-/// Brings the messages up to `last` into their lanes, whether or not the subscriber is being called. With a key, only its own count.
-pub async fn collect(
-    worker: &Arc<SubscriptionWorker>,
-    key: Option<&[u8]>,
-    last: MessageId,
-    deadline: Instant,
-) -> Result<(), Unread> {
+/// Brings the messages up to `last` into their lanes, whether or not the subscriber is being called.
+pub async fn collect(worker: &Arc<SubscriptionWorker>, last: MessageId, deadline: Instant) -> Result<(), Unread> {
     let is_sorted = |state: &WorkerState| {
-        let details = state.delivery.details();
-        let unsorted_from = key.map_or(details.unsorted_from(), |key| details.key(KeyPage::first(key)).unsorted_from);
+        let unsorted_from = state.delivery.details().unsorted_from();
         state.delivery.report().phase.reads() && unsorted_from.is_none_or(|first| first > last)
     };
     let is_collected = |state: &WorkerState| next_read(state, last) == Ok(None) && is_sorted(state);

@@ -44,14 +44,14 @@ pub(super) async fn claim_job<T>(
     let _one_at_a_time = worker.context.adopting.lock().await;
     refuse_stale_name(&worker.lock(), job)?;
     let claim = TakeoverClaim::Running { ids: &job.ids, attempt: job.attempt, epoch: job.epoch, has_ended: job.has_ended() };
-    let check = |state: &WorkerState| refuse_cancelled(state, job);
+    let check = |state: &WorkerState| refuse_stopped(state, job);
     Claimant::open(worker, claim).run(check, start).await?.ok_or(Unadopted::Never)
 }
 
-/// Refuses a cancelled job that is named after the wait for reports, because `cancel` may have answered that it is skipped.
-fn refuse_cancelled(state: &WorkerState, job: &NamedJob) -> Result<(), Unadopted> {
+/// Refuses a stopped job that is named after the wait for reports, because the command may have answered that it has ended.
+fn refuse_stopped(state: &WorkerState, job: &NamedJob) -> Result<(), Unadopted> {
     let is_settled = |id: MessageId| {
-        state.delivery.details().is_cancelled(id, None)
+        state.delivery.details().stopped_ids().contains_key(&id)
             && state.takeover.doubt_about(id, state.delivery.hold()).is_none()
             // `cancel` waits for a call on a broken stream, which takes its job over.
             && !state.calls().values().any(|call| call.carries(id))

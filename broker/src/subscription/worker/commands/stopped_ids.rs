@@ -1,4 +1,4 @@
-//! The task that takes the jobs that were cancelled by id out of their lanes, and then frees their room in the checkpoint.
+//! The task that takes the jobs that were skipped or cancelled by id out of their lanes, and then frees their room in the checkpoint.
 //!
 //! An id is dropped only when the record shows that its job has ended. A write of the record stores the history first.
 
@@ -18,13 +18,13 @@ use crate::subscription::worker::progress::keeper;
 use crate::subscription::worker::state::WorkerState;
 use crate::subscription::worker::subscription_worker::SubscriptionWorker;
 
-/// Cancellations that arrive within this time share the writes of the record.
+/// Commands that arrive within this time share the writes of the record.
 const GATHER_TIME: Duration = Duration::from_millis(100);
 /// Further commands wait for the record while a page is swept, so it is short.
 const PAGE_IDS: usize = 8;
 
 #[derive(Debug)]
-pub struct CancelledIds {
+pub struct StoppedIds {
     /// There are ids for which the task has not started.
     is_due: bool,
     is_running: bool,
@@ -32,9 +32,9 @@ pub struct CancelledIds {
     ended: Vec<MessageId>,
 }
 
-impl CancelledIds {
+impl StoppedIds {
     pub fn new(delivery: &Delivery) -> Self {
-        Self { is_due: !delivery.details().cancelled_ids().is_empty(), is_running: false, ended: Vec::new() }
+        Self { is_due: !delivery.details().stopped_ids().is_empty(), is_running: false, ended: Vec::new() }
     }
 
     pub const fn can_rest(&self) -> bool {
@@ -50,7 +50,7 @@ impl CancelledIds {
         match event {
             // These can make a job unfinished again.
             Event::Seek(..) | Event::Replay(_) | Event::RecordLost => self.ended.clear(),
-            Event::LetterCancelled(..) => self.is_due = true,
+            Event::LetterCancelled(..) | Event::DeadLettered(_) => self.is_due = true,
             _ => {}
         }
     }
@@ -58,7 +58,8 @@ impl CancelledIds {
 
 /// Starts the task if the state calls for it.
 pub fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState) {
-    let own = &mut state.commands.cancelled_ids;
+    let own = &mut state.commands.stopped_ids;
+    own.is_due = own.is_due && !state.delivery.details().stopped_ids().is_empty();
     if own.is_due && !own.is_running {
         own.is_running = true;
         worker.context.scope.spawn_until_stop(Box::pin(run(Arc::clone(worker))));
@@ -75,23 +76,23 @@ async fn run(worker: Arc<SubscriptionWorker>) {
         }
         wait = (2 * wait).min(BACKOFF.1);
     }
-    worker.update(|state| state.commands.cancelled_ids.is_running = false);
+    worker.update(|state| state.commands.stopped_ids.is_running = false);
 }
 
 /// Returns `None` if it has to be repeated.
 async fn pass(worker: &Arc<SubscriptionWorker>) -> Option<()> {
     let ids: Vec<MessageId> = {
         let mut state = worker.lock();
-        state.commands.cancelled_ids.is_due = false;
-        state.commands.cancelled_ids.ended.clear();
-        state.delivery.details().cancelled_ids().iter().copied().collect()
+        state.commands.stopped_ids.is_due = false;
+        state.commands.stopped_ids.ended.clear();
+        state.delivery.details().stopped_ids().keys().copied().collect()
     };
     let swept = sweep_all(worker, &ids).await;
-    if !worker.lock().commands.cancelled_ids.ended.is_empty() {
+    if !worker.lock().commands.stopped_ids.ended.is_empty() {
         keeper::confirm(worker).await.then_some(())?;
         worker.update(|state| {
-            let ended = std::mem::take(&mut state.commands.cancelled_ids.ended);
-            state.handle(Event::CancellationsRecorded(&ended));
+            let ended = std::mem::take(&mut state.commands.stopped_ids.ended);
+            state.handle(Event::StopsRecorded(&ended));
             state.checkpoint.touch();
         });
     }
@@ -117,6 +118,6 @@ async fn sweep_all(worker: &Arc<SubscriptionWorker>, ids: &[MessageId]) -> Optio
 
 fn note_if_ended(state: &mut WorkerState, job: &StoredMessage<'_>) {
     if state.delivery.details().message(job.id, Some(job), true, Instant::now()).is_finished {
-        state.commands.cancelled_ids.ended.push(job.id);
+        state.commands.stopped_ids.ended.push(job.id);
     }
 }
