@@ -34,19 +34,20 @@ async fn cancel_and_retry(concurrency_per_key: u8) {
     run(&scene, brokers, false).await;
 }
 
-/// With `has_more_faults`, some jobs kill their workers, and backups are taken.
-async fn run(scene: &Scene, brokers: Vec<Broker>, has_more_faults: bool) {
+/// With `has_crashes`, some jobs kill their workers, and backups take the place of expiry.
+async fn run(scene: &Scene, brokers: Vec<Broker>, has_crashes: bool) {
     let until = Instant::now() + BUSY_TIME;
     let produce = async {
         while Instant::now() < until {
-            let crashes = has_more_faults && fastrand::u8(..12) == 0;
+            let crashes = has_crashes && fastrand::u8(..12) == 0;
             scene.put(Plan { crashes, ..Plan::random() }).await;
             sleep(millis(0..350)).await;
         }
     };
     let (_brokers, ..) = tokio::join!(
-        troubles::break_brokers(scene, brokers, has_more_faults, until),
-        troubles::seek_and_expire(scene, until),
+        troubles::break_brokers(scene, brokers, has_crashes, until),
+        // Crashes leave a backlog, whose history a short TTL would delete before its jobs have run.
+        troubles::seek_and_expire(scene, !has_crashes, until),
         operator::keep_changing(scene, until),
         operator::keep_changing(scene, until),
         produce,

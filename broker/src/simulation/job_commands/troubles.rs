@@ -30,9 +30,11 @@ enum Fault {
 pub(super) async fn break_brokers(scene: &Scene, mut brokers: Vec<Broker>, has_backups: bool, until: Instant) -> Vec<Broker> {
     use Fault::{BreakStreams, Crash, CrashAll, FailWrites, Move, MoveLetters, Restart};
     let cluster = &scene.cluster;
+    let mut have_writes_failed = false;
     while Instant::now() < until {
         sleep(millis(2000..6000)).await;
-        if has_backups && fastrand::bool() {
+        // A backup stores the checkpoints at once, even if a failed write has just kept their history from being stored.
+        if has_backups && fastrand::bool() && !have_writes_failed {
             tracing::info!("backup");
             join_all(brokers.iter().map(Broker::take_backup)).await;
         }
@@ -43,6 +45,7 @@ pub(super) async fn break_brokers(scene: &Scene, mut brokers: Vec<Broker>, has_b
         } else {
             fastrand::choice([Crash, Crash, Restart, Move, Move, MoveLetters, BreakStreams, FailWrites]).unwrap()
         };
+        have_writes_failed = matches!(fault, FailWrites);
         fastrand::shuffle(&mut brokers);
         tracing::info!(?fault, broker = brokers[0].number);
         match fault {
@@ -71,14 +74,14 @@ async fn move_partition(scene: &Scene, queue: &str, partition: i16) {
 }
 
 /// These excuse much, so there are few of them.
-pub(super) async fn seek_and_expire(scene: &Scene, until: Instant) {
+pub(super) async fn seek_and_expire(scene: &Scene, may_expire: bool, until: Instant) {
     loop {
         sleep(millis(5000..30_000)).await;
         if Instant::now() >= until {
             return;
         }
         match fastrand::u8(..4) {
-            0 => expire(scene).await,
+            0 if may_expire => expire(scene).await,
             kind => seek(scene, Moment::now().0 - fastrand::i64(0..8000), kind == 1).await,
         }
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use hqueue_delivery::{Action, Demand, Event, Letter, MessageState, Need, TopicId};
 use hqueue_protocol::JobId;
-use hqueue_protocol::stored::StoredSlice;
+use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use hqueue_storage::store::StoreError;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::cause::add_causes;
 use super::gate::{LetterPass, WRITE_BYTES};
@@ -53,6 +53,8 @@ enum Fate {
     Letter(TopicId, JobId),
     Cancelled(TopicId),
     Gone,
+    /// It has ended while it was being read. A cancel can do that, and is forgotten once the checkpoint has passed the job.
+    Ended,
 }
 
 /// Starts the task if the state calls for it.
@@ -133,7 +135,8 @@ fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, 
         let id = letter.id;
         state.letters.traces.remove(&id);
         // After a seek, or once another worker has taken over, it is no longer ours to finish.
-        if state.is_closed() || state.delivery.details().state_of(id) != Some(MessageState::DeadLettering) {
+        let is_waiting = state.delivery.details().state_of(id) == Some(MessageState::DeadLettering);
+        if state.is_closed() || !is_waiting || matches!(fate, Fate::Ended) {
             continue;
         }
         if let Fate::Letter(topic, job) = fate {
@@ -227,10 +230,8 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
             batch.fates.push(Fate::Gone);
             continue;
         };
-        if let Some(stored) = message.messages().flatten().next()
-            && worker.lock().delivery.details().is_cancelled(letter.id, Some(&stored))
-        {
-            batch.fates.push(Fate::Cancelled(context.reporter.tasks.admit(stored.topic)));
+        if let Some(fate) = message.messages().flatten().next().and_then(|job| fate_without_letter(worker, &job)) {
+            batch.fates.push(fate);
             continue;
         }
         let trace = trace_of(worker, letter);
@@ -259,6 +260,16 @@ async fn read(worker: &Arc<SubscriptionWorker>, letters: &[Letter]) -> Result<Le
         }
     }
     Ok(batch)
+}
+
+fn fate_without_letter(worker: &SubscriptionWorker, job: &StoredMessage<'_>) -> Option<Fate> {
+    let state = worker.lock();
+    let details = state.delivery.details();
+    if details.is_cancelled(job.id, Some(job)) {
+        drop(state);
+        return Some(Fate::Cancelled(worker.context.reporter.tasks.admit(job.topic)));
+    }
+    details.message(job.id, Some(job), false, Instant::now()).is_finished.then_some(Fate::Ended)
 }
 
 /// No trace is held for a message that is skipped or given up some time after it failed, but the recent failures may still have it.
