@@ -65,7 +65,7 @@ pub struct SubscriberRecord {
     /// The same for the topics and prefixes of a subscriber with fixed endpoints. It is no longer stored once they have changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_topics: Option<String>,
-    /// The id of the newest dead letter at that time, if that was later than `created`, as after a step of the clock.
+    /// The id of the newest dead letter at that time, unless it was unknown. Unlike the clock, those ids never step back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_earlier_letter: Option<String>,
     /// The time of the latest `resume`, in milliseconds since 1970. Each one raises it.

@@ -129,6 +129,18 @@ fn topics_that_are_set_later_leave_out_earlier_letters_although_the_clock_has_st
 }
 
 #[test]
+fn a_subscriber_keeps_the_letters_that_it_makes_after_the_clock_has_stepped_back() {
+    let (clock, broker) = LateClock::start(Setup::default());
+    let rejecting = Receiver::start(|_, _| status("422\r\nwebhook-delivery: abort-message"));
+    run(&broker, &format!("add_subscriber q s --address {} --from latest", rejecting.url()));
+    clock.set("-490m");
+    run(&broker, "put q --topic a own");
+    wait("it is dead", PATIENCE, || letters(&broker, "q", "s").len() == 1);
+    run(&broker, "set_subscriber q s --topic b");
+    assert_has_only(&broker, &["own"]);
+}
+
+#[test]
 fn a_match_that_is_set_later_also_leaves_out_earlier_letters() {
     let broker = start();
     let globex = recreate(&broker, "");

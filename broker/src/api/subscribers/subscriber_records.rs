@@ -9,6 +9,7 @@ use hqueue_coordination::{Claim, Node, Observed, claim};
 use hqueue_metadata::{GiveUpAfter, SubscriberRecord, SubscriptionConfig, paths};
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
+use hqueue_protocol::id::MessageId;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -258,10 +259,9 @@ impl SubscriberRecords {
     pub async fn create(&self, queue: &Queue, name: &str, record: &SubscriberRecord) -> Result<(), Refusal> {
         let mut stamped = record.clone();
         // Workers have to start even while the dead letters are offline.
-        let last_letter =
-            timeout(LETTERS_PATIENCE, self.broker.dead_letters.last_id(queue)).await.ok().and_then(Result::ok).flatten();
+        let last_letter = timeout(LETTERS_PATIENCE, self.broker.dead_letters.last_id(queue)).await.ok().and_then(Result::ok);
         stamped.set_created(Moment::now().0);
-        stamped.last_earlier_letter = last_letter.filter(|id| id.timestamp >= stamped.created).map(|id| id.to_string());
+        stamped.last_earlier_letter = last_letter.map(|id| id.unwrap_or(MessageId::MIN).to_string());
         if !self.broker.metadata.create(&record_path(queue, name)?, &stamped).await? {
             return Err(already_exists(queue, name));
         }
