@@ -397,10 +397,15 @@ fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
 }
 
 /// Delivery does not hold a failure against a message if the endpoint was to blame, but the message is tried again all the same.
+/// A replay starts afresh, so a run that began before it does not count.
 fn has_just_failed(facts: &Facts) -> bool {
+    let replayed = facts.standing.as_ref().and_then(|standing| standing.replayed);
+    let is_failure = |call: &Call| {
+        call.consumed_to.is_none() && call.result.error().is_some() && call.began().is_none_or(|began| Some(began) >= replayed)
+    };
     let latest = facts.past.iter().rev().find_map(|past| match &past.event.what {
         What::Buried { .. } => Some(false),
-        _ => past.own_result(facts.id).map(|call| call.consumed_to.is_none() && call.result.error().is_some()),
+        _ => past.own_result(facts.id).map(is_failure),
     });
     latest == Some(true)
 }
