@@ -1,9 +1,9 @@
 //! `skip --interrupt` and `resume --id`.
 
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use hqueue_protocol::generated::{TConsumerFrame, TPush, TPushFailure, TPushResult, TRegistration};
+use hqueue_protocol::generated::{TConsumerFrame, TPush, TPushFailure, TPushResult, TRegistration, TRunningJob};
 use hqueue_tests::attempts::attempts;
 use hqueue_tests::deferred::{Deferred, run};
 use hqueue_tests::gateway::registration;
@@ -191,6 +191,57 @@ fn a_redriven_job_stays_a_dead_letter() {
         let stopped = confirmed(&mut stream, 1, || Http::new(&broker).post(INTERRUPT, target));
         assert_eq!(stopped, (result(1, 1), vec![push.push_i_d.unwrap()]));
         assert!(redrive.join().unwrap().err.contains("skipped by an operator"));
+        assert_eq!(values(&letters(&broker, "q", "s")), ["hung"]);
+    }
+}
+
+#[test]
+fn the_redriven_jobs_that_wait_behind_an_interrupted_one_stay_dead_letters_too() {
+    let broker = start("--ordering key --batch-messages 1");
+    put(&broker, "acme", &["a", "b", "c"]);
+    run(&broker, "skip q s --key acme --yes").text();
+    let mut stream = attach(&broker, true);
+    let line = format!("dlq redrive q s --yes --connect hqueue://{}", broker.address());
+    let redrive = thread::spawn(move || hqueue_tests::run(line.split(' '), b""));
+    stream.pushes();
+    assert_eq!(confirmed(&mut stream, 1, || Http::new(&broker).post(INTERRUPT, json!({"key": "acme"}))).0, result(3, 1));
+    assert!(redrive.join().unwrap().err.contains("skipped by an operator"));
+    assert_eq!(values(&letters(&broker, "q", "s")), ["a", "b", "c"]);
+}
+
+#[test]
+fn a_job_that_finishes_first_is_not_counted() {
+    let broker = start("--ordering key --batch-messages 1");
+    put(&broker, "acme", &["quick", "next"]);
+    let mut stream = attach(&broker, true);
+    let quick = stream.pushes().remove(0);
+    thread::scope(|scope| {
+        let command = scope.spawn(|| Http::new(&broker).post(INTERRUPT, json!({"key": "acme"})));
+        cancelled(&mut stream, 1);
+        stream.answer(&quick);
+        assert_eq!(command.join().unwrap(), result(1, 0));
+    });
+    assert_eq!(values(&letters(&broker, "q", "s")), ["next"]);
+}
+
+#[test]
+fn a_job_is_interrupted_once_its_worker_has_returned_after_a_restart() {
+    for is_by_key in [true, false] {
+        let mut broker = start("--ordering key --batch-messages 1");
+        let id = put(&broker, "acme", &["hung"])[0];
+        let mut stream = attach(&broker, true);
+        let wire_id = stream.pushes().remove(0).messages.unwrap().remove(0).id.unwrap();
+        broker.stop();
+        broker.restart();
+        let target = if is_by_key { "--key acme".to_owned() } else { format!("--partition 0 --id {id}") };
+        let line = format!("skip q s {target} --interrupt --yes --format json --connect hqueue://{}", broker.address());
+        let command = thread::spawn(move || hqueue_tests::run(line.split(' '), b""));
+        // The result is the same if the worker comes first.
+        thread::sleep(Duration::from_millis(500));
+        let running = Some(vec![TRunningJob::new(-1, 0, vec![wire_id], 1000, 1, None, None)]);
+        let request = TRegistration { worker_i_d: Some("w".to_owned()), running, ..registration("s", "") };
+        let mut stream = Stream::try_attach(&broker, "w", request).unwrap().0;
+        assert_eq!(confirmed(&mut stream, 1, || command.join().unwrap().json()), (result(1, 1), vec![-1]));
         assert_eq!(values(&letters(&broker, "q", "s")), ["hung"]);
     }
 }

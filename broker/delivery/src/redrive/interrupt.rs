@@ -14,6 +14,10 @@ impl Redrives {
         self.offers.contains_key(&message)
     }
 
+    pub fn offered(&self) -> impl Iterator<Item = Ordinal> {
+        self.offers.keys().copied()
+    }
+
     pub fn has_letter(&self, message: Ordinal) -> bool {
         self.offers.get(&message).is_some_and(|offer| offer.is_letter)
     }

@@ -9,6 +9,7 @@ use crate::fail::single::{self, Reach};
 use crate::ids::id_of;
 use crate::ids::{Ordinal, ordinal};
 use crate::lanes::{CallState, OpenCall};
+use crate::redrive::Redrives;
 
 /// What [`Event::Interrupt`](crate::Event::Interrupt) would find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +66,11 @@ impl Details<'_> {
     /// The unfinished messages of all calls, in no order.
     pub fn in_calls(&self) -> impl Iterator<Item = MessageId> {
         self.calls.iter().flat_map(|call| &call.parts).flat_map(|(first, end)| *first..*end).map(id_of)
+    }
+
+    /// The messages that a command wants sent again, and that have no result yet.
+    pub fn offered(&self) -> impl Iterator<Item = MessageId> {
+        self.redrives.into_iter().flat_map(Redrives::offered).map(id_of)
     }
 
     pub(crate) fn running(&self, id: MessageId) -> Vec<Running> {

@@ -1,7 +1,7 @@
 //! Stops one job by its id. A skip differs from a cancel in that it leaves a dead letter.
 //!
 //! 1. The id is stored with the checkpoint. From then on the job is not sent, also after a restart.
-//! 2. After a takeover, a cancel waits until the workers have said whether they are running the job or have finished it.
+//! 2. After a takeover, the command waits until the workers have said whether they are running the job or have finished it.
 //! 3. If the job is in a call, also in one from before a seek, it is interrupted. The command waits until its worker has confirmed that or
 //!    is lost. A success that arrives first wins.
 //!
@@ -94,35 +94,45 @@ impl Commands<'_> {
         if !context.can_dead_letter() {
             return Err(Unstopped::NoDeadLetterQueue);
         }
-        let is_unfinished =
-            async || !self.standing(id, Some(message)).await.is_finished || !worker.lock().delivery.running(id).is_empty();
-        let running = u64::from(!worker.lock().delivery.running(id).is_empty());
-        let skipped = |remaining| SkippedJobs { messages: 1, is_exact: true, running, remaining };
+        let count_running = || u64::from(!worker.lock().delivery.running(id).is_empty());
+        let skipped = |running, remaining| SkippedJobs { messages: 1, is_exact: true, running, remaining };
         let nothing = SkippedJobs { is_exact: true, ..SkippedJobs::default() };
-        if !(is_unfinished().await || self.has_redrive_of(id)) {
+        if !(self.is_unfinished(message).await || self.has_redrive_of(id)) {
             return Ok(nothing);
         } else if is_dry_run {
-            return Ok(skipped(1));
+            return Ok(skipped(count_running(), 1));
         }
         self.add_id(message, Stop::Skip).await?;
-        // A job that is within reach need not wait for the sweep.
-        worker.handle(Event::Interrupt(message));
         if !progress::store_checkpoint(worker).await {
             return Err(Unstopped::NotStored);
         }
+        self.await_reports_of(id, Instant::now() + SKIP_WAIT).await?;
+        let running = count_running();
+        // This reaches a redriven job too, and spares most others the wait for the sweep.
+        worker.handle(Event::Interrupt(message));
         let deadline = Instant::now() + SKIP_WAIT;
         self.stop_handler(message, deadline).await?;
-        while is_unfinished().await {
+        while self.is_unfinished(message).await {
             if timeout_at(deadline, sleep(LETTER_CHECK)).await.is_err() {
-                return Ok(skipped(1));
+                return Ok(skipped(running, 1));
             }
         }
         context.checkpoints.write_now(worker).await;
-        Ok(match context.letters.has(&context.reporter.queue, &context.reporter.name, worker.partition(), id).await {
-            Ok(true) => skipped(0),
-            Ok(false) => nothing,
-            Err(_) => skipped(1),
+        Ok(match self.has_letter(id).await {
+            Some(true) => skipped(running, 0),
+            Some(false) => nothing,
+            None => skipped(running, 1),
         })
+    }
+
+    pub(super) async fn is_unfinished(&self, message: &StoredMessage<'_>) -> bool {
+        !self.standing(message.id, Some(message)).await.is_finished || !self.0.lock().delivery.running(message.id).is_empty()
+    }
+
+    /// Returns `None` if the dead letters cannot be read.
+    pub(super) async fn has_letter(&self, id: MessageId) -> Option<bool> {
+        let context = &self.0.context;
+        context.letters.has(&context.reporter.queue, &context.reporter.name, self.0.partition(), id).await.ok()
     }
 
     /// Keeps a job from getting a new dead letter, before its pending one is removed.
@@ -163,7 +173,7 @@ impl Commands<'_> {
         Ok(worker.lock().delivery.details().redriven(id) == Some(Ok(())))
     }
 
-    async fn await_reports_of(&self, id: MessageId, deadline: Instant) -> Result<(), Unstopped> {
+    pub(super) async fn await_reports_of(&self, id: MessageId, deadline: Instant) -> Result<(), Unstopped> {
         while is_in_doubt(&self.0.lock(), id) {
             timeout_at(deadline, sleep(REPORTS_CHECK)).await.map_err(|_| Unstopped::MayBeRunning)?;
         }

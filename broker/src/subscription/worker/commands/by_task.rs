@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hqueue_delivery::{Event, Listing, Need, Rows, Selection};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::StoredSlice;
+use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -100,7 +100,7 @@ impl<'a> Selected<'a> {
         Jobs { waiting: waiting.collect(), has_more_waiting: found.len() > limit, ..Jobs::default() }
     }
 
-    /// Keeps them from being sent, and waits a while for their dead letters. If it `interrupts`, that includes redriven jobs that are running.
+    /// Keeps them from being sent, and waits a while for their dead letters. If it `interrupts`, that includes the jobs that are being redriven.
     pub async fn skip(&self, interrupts: bool, is_dry_run: bool) -> Result<SkippedJobs, Unstopped> {
         let worker = self.worker;
         if !worker.context.can_dead_letter() {
@@ -113,33 +113,57 @@ impl<'a> Selected<'a> {
             worker.update(|state| add_selection(state, Event::SkipSelected(selection)))?;
             self.store_checkpoint().await?;
         }
-        let slices = if interrupts { self.running(selection).await.ok_or(Unstopped::MayBeRunning)? } else { Vec::new() };
-        let jobs: Vec<_> = messages_of(&slices).collect();
         let commands = Commands(worker);
-        messages += jobs.iter().filter(|job| commands.has_redrive_of(job.id)).count() as u64;
-        let skipped = SkippedJobs { messages, is_exact, running: messages.min(jobs.len() as u64), remaining: messages };
-        if is_dry_run || (!is_needed && jobs.is_empty()) {
-            return Ok(skipped);
-        }
         let deadline = Instant::now() + LETTERS_WAIT;
+        if interrupts && is_needed {
+            commands.await_reports_of(MessageId::MIN, deadline).await?;
+        }
+        let slices = if interrupts { self.under_way(selection).await.ok_or(Unstopped::MayBeRunning)? } else { Vec::new() };
+        let jobs: Vec<_> = messages_of(&slices).collect();
+        let is_running = |state: &WorkerState, id| !state.delivery.running(id).is_empty();
+        let running: Vec<_> = jobs.iter().copied().filter(|job| is_running(&worker.lock(), job.id)).collect();
+        messages += jobs.iter().filter(|job| commands.has_redrive_of(job.id)).count() as u64;
+        if is_dry_run || (!is_needed && jobs.is_empty()) {
+            return Ok(SkippedJobs { messages, is_exact, running: messages.min(running.len() as u64), remaining: messages });
+        }
+        // Otherwise a redriven job could start in the place of one that is interrupted.
+        worker.update(|state| jobs.iter().for_each(|job| _ = state.handle(Event::Interrupt(job))));
         for job in &jobs {
             commands.stop_handler(job, deadline).await?;
         }
-        let is_running = |state: &WorkerState| jobs.iter().any(|job| !state.delivery.running(job.id).is_empty());
+        let has_running = |state: &WorkerState| running.iter().any(|job| is_running(state, job.id));
         let is_sweeping = |state: &WorkerState| {
             state.commands.sweeping.is_running || state.delivery.needs(Need::Letters) || state.delivery.needs(Need::Scan)
         };
         // The command reports what remains at the deadline.
-        let _ = timeout_at(deadline, worker.until(|state| !is_sweeping(state) && !is_running(state))).await;
-        let left = self.count_listed(Listing::Uncounted, RECOUNT_WAIT).await;
+        let _ = timeout_at(deadline, worker.until(|state| !is_sweeping(state) && !has_running(state))).await;
+        let (left, too_late) = tokio::join!(self.count_listed(Listing::Uncounted, RECOUNT_WAIT), self.count_consumed(&running));
         worker.context.checkpoints.write_now(worker).await;
-        let remaining = left.messages.max(is_running(&worker.lock()).into());
-        Ok(SkippedJobs { remaining: if left.is_exact { remaining.min(messages) } else { messages }, ..skipped })
+        let messages = messages.saturating_sub(too_late);
+        let remaining = if left.is_exact { left.messages.max(has_running(&worker.lock()).into()) } else { messages };
+        Ok(SkippedJobs { messages, is_exact, running: running.len() as u64 - too_late, remaining: remaining.min(messages) })
     }
 
-    /// Those that are in calls. Returns `None` if the log cannot be read.
-    async fn running(&self, selection: Selection) -> Option<Vec<StoredSlice>> {
-        let mut ids = BTreeSet::from_iter(Commands(self.worker).in_calls());
+    /// How many of these interrupted jobs are known to have ended without a letter.
+    async fn count_consumed(&self, jobs: &[StoredMessage<'_>]) -> u64 {
+        let commands = Commands(self.worker);
+        let mut consumed = 0;
+        let count = async {
+            for job in jobs {
+                consumed += u64::from(!commands.is_unfinished(job).await && commands.has_letter(job.id).await == Some(false));
+            }
+        };
+        let _ = timeout(RECOUNT_WAIT, count).await;
+        consumed
+    }
+
+    /// Those that are in calls or are being redriven. Returns `None` if the log cannot be read.
+    async fn under_way(&self, selection: Selection) -> Option<Vec<StoredSlice>> {
+        let mut ids: BTreeSet<_> = {
+            let state = self.worker.lock();
+            let details = state.delivery.details();
+            details.in_calls().chain(details.offered()).collect()
+        };
         let mut jobs = Vec::new();
         while let Some((first, last)) = ids.first().zip(ids.last()) {
             let (slices, read_to) = read_from(self.worker, *first..=*last).await.ok()?;
