@@ -7,6 +7,6 @@ need_command go golang-go
 # Since 1.21, Go downloads a newer toolchain if go.mod asks for one.
 export GOTOOLCHAIN=auto
 if ! go list -C "$(dirname "${BASH_SOURCE[0]}")" -m >/dev/null; then
-  echo "the Go SDK needs Go 1.25 or newer: https://go.dev/dl" >&2
+  echo "the Go SDK needs Go 1.27 or newer: https://go.dev/dl" >&2
   exit 1
 fi

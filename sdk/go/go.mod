@@ -1,3 +1,3 @@
 module hqueue.invalid/sdk/go
 
-go 1.25.0
+go 1.27

@@ -1,4 +1,4 @@
-"""Which decorators get a job's arguments by name. This depends on bytecode, so `test-versions` runs it on each supported Python."""
+"""Which decorators get a job's arguments by name. This depends on the interpreter's bytecode."""
 
 import contextlib
 import functools
