@@ -53,7 +53,7 @@ class Relay:
                 except OSError:
                     client.close()
 
-    def carrying(self, method: str) -> list["Pipe"]:
+    def carrying(self, method: str) -> list[Pipe]:
         return [pipe for pipe in self.pipes if method in pipe.methods]
 
     def resume(self) -> None:

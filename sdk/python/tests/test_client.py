@@ -2,7 +2,7 @@ import pickle
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from helpers import freeze, run_python, values, wait
@@ -30,7 +30,7 @@ def test_a_message_can_be_constructed_for_a_test():
 
 def test_delays(broker, queue):
     queue.put("t", "soon", delay=timedelta(milliseconds=100))
-    late = queue.put("t", "late", deliver_at=datetime.now(timezone.utc) + timedelta(hours=1))
+    late = queue.put("t", "late", deliver_at=datetime.now(UTC) + timedelta(hours=1))
     assert late.id is None and late.handle in broker.run("delayed", "list", "q")
     wait(lambda: values(queue.scan()) == ["soon"])
 

@@ -1,7 +1,7 @@
 """Stack traces, `explain` by handle, and the warning about options in code, with both APIs."""
 
 import asyncio
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from helpers import add_subscriber, rows, values, wait
@@ -43,7 +43,7 @@ def test_explain_takes_a_handle_or_a_receipt(broker, queue):
             return await client.queue("q").explain(subject)
 
     add_subscriber(broker)
-    due = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(hours=1)
+    due = datetime.now(UTC).replace(microsecond=0) + timedelta(hours=1)
     receipt = queue.put("t", "later", deliver_at=due)
     pending = queue.explain(receipt)
     assert (pending, pending.state, pending.id, pending.deliver_at) == ({}, "delayed", None, due)

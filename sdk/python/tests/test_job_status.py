@@ -5,7 +5,7 @@ import copy
 import dataclasses
 import json
 import pickle
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -53,7 +53,7 @@ def test_blocking_and_async_calls_give_the_same_status(broker: Broker, client: C
     job_id = tasks.task(mail).using(delay=3600).enqueue().job_id
     status = tasks.status(job_id)
     assert f"{status.state}" == "scheduled"
-    assert status.due_at > datetime.now(timezone.utc)
+    assert status.due_at > datetime.now(UTC)
     assert asyncio.run(ask()) == [status, status]
 
 

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import pickle
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from helpers import add_subscriber, rows, values, wait
@@ -22,7 +22,7 @@ def pending(broker):
 
 def test_names_replace_keep_and_cancel(broker, client, queue):
     first = queue.put("t", "first", key="a", name="n", delay=3600)
-    second = queue.put("t", "second", key="a", name="n", deliver_at=datetime.now(timezone.utc) + timedelta(hours=2))
+    second = queue.put("t", "second", key="a", name="n", deliver_at=datetime.now(UTC) + timedelta(hours=2))
     kept = queue.put("t", "third", key="a", name="n", delay=1, if_pending="keep")
     assert [(each.replaced, each.duplicate) for each in (first, second, kept)] == [(False, False), (True, False), (False, True)]
     handle = kept.handle
@@ -118,4 +118,4 @@ def test_explain_follows_a_message(broker, queue):
     assert "no customer" in letter.last_error
     assert (letter.attempts, letter.reason) == (1, None)
     assert isinstance(letter.letter_id, hqueue_sdk.MessageId)
-    assert abs(datetime.now(timezone.utc) - standing(good).time) < timedelta(minutes=5)
+    assert abs(datetime.now(UTC) - standing(good).time) < timedelta(minutes=5)

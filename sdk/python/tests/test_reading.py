@@ -1,6 +1,6 @@
 import itertools
 import threading
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from helpers import add_subscriber, fill, freeze, subscription, values, wait
@@ -12,7 +12,7 @@ from hqueue_sdk.testing import Broker
 
 def test_scan_ranges(queue):
     ids = [queue.put(topic, value, partition=partition).id for topic, value, partition in zip("ttut", "abcd", (0, 0, 0, 1), strict=True)]
-    soon = datetime.now(timezone.utc) + timedelta(minutes=1)
+    soon = datetime.now(UTC) + timedelta(minutes=1)
     for arguments, expected in [
         ({"start": "-1h30m", "stop": soon}, "abcd"),
         ({"start": "2001-01-01T00:00:00Z", "topics": ["u"]}, "c"),

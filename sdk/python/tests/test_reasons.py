@@ -61,7 +61,6 @@ def test_a_cycle_and_a_long_chain_end():
     assert _reason.of(chain(*(OSError(f"<{number}>") for number in range(5000)))).count("caused by") == 15
 
 
-@pytest.mark.skipif(not hasattr(builtins, "ExceptionGroup"), reason="it needs Python 3.11")
 def test_the_members_of_a_group_follow():
     group = builtins.ExceptionGroup("no route", [chain(OSError("v6"), TimeoutError()), OSError("v4"), OSError("v4")])
     inner = "caused by: OSError: v6; caused by: TimeoutError; caused by: OSError: v4"

@@ -2,9 +2,8 @@
 
 import functools
 import json
-import sys
 from collections.abc import Mapping
-from datetime import date, datetime, time, timezone
+from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import Annotated, NewType
 from uuid import UUID
@@ -16,7 +15,7 @@ from hqueue_sdk.tasks import Tasks
 from hqueue_sdk.tasks._arguments import HEADER, PATHS_HEADER, Arguments
 
 ID = UUID(int=7)
-NOON = datetime(2030, 1, 2, 12, 0, 0, 123456, timezone.utc)
+NOON = datetime(2030, 1, 2, 12, 0, 0, 123456, UTC)
 VALUES = [2**70, 0.1, "Zoë", str(ID), ID, NOON, NOON.date(), time(1, 2), Decimal("0.10"), [ID, None], {"b": [NOON], "a": 1}]
 MIXED = [
     {"id": ID, "name": "ann", "text": str(ID)},
@@ -107,7 +106,6 @@ def test_annotations_restore_a_job_without_the_header(annotation, stored, expect
     assert Arguments("t", function).decode(value, {}) == ([expected, expected], {"b": expected})
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are deferred since Python 3.14")
 def test_deferred_annotations_may_name_what_is_not_imported():
     def function(order: uuid.UUID, user: Missing) -> Missing:  # noqa: F821
         pass

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import os
 import subprocess
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import asyncpg
 import psycopg
@@ -23,7 +23,7 @@ def enqueue_blocking(tasks, note, driver, url):
         note.using(transaction=connection).enqueue("rolled back")
         connection.rollback()
         assert note.using(transaction=connection, key=b"k", headers={"h": b"'%s"}).enqueue(driver.__name__).id is None
-        times = [{"delay": 3600}, {"deliver_at": datetime.now(timezone.utc) + timedelta(hours=1)}]
+        times = [{"delay": 3600}, {"deliver_at": datetime.now(UTC) + timedelta(hours=1)}]
         tasks.enqueue_many(note.using(transaction=connection.cursor(), **each).job("later") for each in times)
         for options in ({"name": "n"}, {"every": 60}, {"idempotency_key": "i"}, {"key": b"\xff"}, {"headers": {"h": "\0"}}):
             with pytest.raises(ValueError, match="transaction"):

@@ -1,6 +1,6 @@
-"""A time in JSON has only as many digits as its fraction needs, and each version of Python has to read it."""
+"""A time in JSON has only as many digits as its fraction needs."""
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.parametrize(("fraction", "ms"), [("", 0), (".5", 500), 
 def test_the_time_of_an_explanation(fraction, ms):
     standing = _decode.Standing()
     standing.time = f"2027-01-02T20:01:09{fraction}Z"
-    assert _explain._public(standing).time == datetime(2027, 1, 2, 20, 1, 9, 1000 * ms, timezone.utc)
+    assert _explain._public(standing).time == datetime(2027, 1, 2, 20, 1, 9, 1000 * ms, UTC)
 
 
 def test_a_time_as_a_position(fraction, ms):

@@ -5,7 +5,7 @@ import ssl
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, TypeVar
+from typing import Self
 
 from . import _cancel, _explain, _job_status, _named, _put
 from ._client import BaseClient, BaseQueue, Resource
@@ -27,11 +27,6 @@ from ._signals import CHECK_SECONDS, stopping
 from ._subscriber import BaseSubscriber, listening
 from ._threads import Action, Workers
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
-R = TypeVar("R", bound=Resource)
-
 
 class _Closing(Resource):
     def close(self, timeout: float | None = None) -> None:
@@ -45,7 +40,7 @@ class _Closing(Resource):
             block_on(self._close(timeout))
             self._raise_failure(current_sender())
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -53,7 +48,7 @@ class _Closing(Resource):
 
 
 class _Iterating(_Closing, Reader):
-    def __iter__(self) -> "Self":
+    def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> Message:
@@ -141,7 +136,7 @@ class Subscriber(BaseSubscriber, _Closing):
             self._workers.post(None)
 
 
-def _open(resource: R) -> R:
+def _open[R: Resource](resource: R) -> R:
     resource._prepare()
     block_on(resource._open())
     return resource

@@ -297,7 +297,7 @@ class Brokers(_runtime.ForkAware):
         slots = self._slots[target.address if target else None]
         try:
             await (asyncio.wait_for(slots.acquire(), self.timeout) if slots.locked() else slots.acquire())
-        except asyncio.TimeoutError:
+        except TimeoutError:
             raise NetworkError(f"all {_MAX_CALLS} connections were in use for {self.timeout:g} s") from None
         try:
             return await self.use(call, target)

@@ -1,7 +1,7 @@
 """The replies and frames of idl/hqueue.thrift that the SDK reads, described for Thrift's accelerated decoder."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from thrift.protocol.TBinaryProtocol import TBinaryProtocol, TBinaryProtocolAccelerated
 from thrift.transport.TTransport import TMemoryBuffer
@@ -356,10 +356,7 @@ class _Reply(Struct):
     thrift_spec = _spec(error=(1, struct(Refusal)))
 
 
-S = TypeVar("S", bound=Struct)
-
-
-def _read(data: bytes, offset: int, target: S, spec: tuple[Any, ...]) -> S:
+def _read[S: Struct](data: bytes, offset: int, target: S, spec: tuple[Any, ...]) -> S:
     transport = TMemoryBuffer(data, offset)
     protocol = TBinaryProtocol(transport)
     try:

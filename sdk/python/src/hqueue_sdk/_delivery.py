@@ -60,7 +60,7 @@ UNASSIGNED = Batch(-1)
 
 
 class _Watcher(Protocol):
-    def watch(self, delivery: "Delivery", action: Action, is_callback: bool) -> None: ...
+    def watch(self, delivery: Delivery, action: Action, is_callback: bool) -> None: ...
 
 
 class Delivery:
@@ -96,7 +96,7 @@ class Delivery:
             raise copy.copy(outcome)
         return Receipt(self._batch.partition, outcome.public())
 
-    def add_done_callback(self, callback: Callable[["Delivery"], object]) -> None:
+    def add_done_callback(self, callback: Callable[[Delivery], object]) -> None:
         """Calls `callback` on the SDK's callback thread, or at once if the result is known. What it raises is logged.
 
         Callbacks run one at a time, and their messages count against the producer's buffer until they return.

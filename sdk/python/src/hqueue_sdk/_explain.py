@@ -1,12 +1,11 @@
 """What has happened to a message, for each subscriber."""
 
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from . import _decode, _encode, _fields
 from ._brokers import Brokers
 from ._message import MessageId, Receipt
-from ._times import parse_datetime
 
 _EXPLANATION = _decode.struct(_decode.Explanation)
 
@@ -104,7 +103,7 @@ def _explanation(read: _decode.Explanation) -> Explanation:
     if read.id is not None:
         explanation.id = read.id.public()
     if read.deliver_at_ms is not None:
-        explanation.deliver_at = datetime.fromtimestamp(read.deliver_at_ms / 1000, timezone.utc)
+        explanation.deliver_at = datetime.fromtimestamp(read.deliver_at_ms / 1000, UTC)
     return explanation
 
 
@@ -113,7 +112,7 @@ def _public(read: _decode.Standing) -> MessageStanding:
         state=read.state,
         text=read.text,
         reason=read.reason,
-        time=parse_datetime(read.time) if read.time else None,
+        time=datetime.fromisoformat(read.time) if read.time else None,
         endpoint=read.endpoint,
         attempts=read.attempts,
         last_error=read.last_error,

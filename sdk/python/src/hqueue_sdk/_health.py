@@ -46,7 +46,7 @@ class Health:
         self._quiet_until: dict[object, float] = {}
         self._warned: deque[str] = deque(maxlen=_MAX_WARNED)
 
-    def accompany(self, main: "Health", task: str) -> None:
+    def accompany(self, main: Health, task: str) -> None:
         """Names the task in its reports, and does not repeat the warnings that another attachment of the worker has logged."""
         self._label = f"{main._label} (task {task})"
         self._warned = main._warned

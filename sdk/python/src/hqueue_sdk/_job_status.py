@@ -1,7 +1,7 @@
 """The calls that take a job's id, and the status that they return. The broker chooses the state, and the SDK passes it on."""
 
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from . import _decode, _encode, _fields
 from ._brokers import Brokers
@@ -79,4 +79,4 @@ def public(read: _decode.JobStatus) -> JobStatus:
 
 
 def _time(milliseconds: int | None) -> datetime | None:
-    return None if milliseconds is None else datetime.fromtimestamp(milliseconds / 1000, timezone.utc)
+    return None if milliseconds is None else datetime.fromtimestamp(milliseconds / 1000, UTC)

@@ -11,7 +11,6 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, Protocol
 
 from . import _job_id
-from ._times import parse_datetime
 
 KEY_HEADER = "hq-key"
 _MAX_SEQUENCE = 32767
@@ -32,7 +31,7 @@ class MessageId(NamedTuple):
     def __str__(self) -> str:
         return f"{self.timestamp}:{self.sequence}"
 
-    def successor(self) -> "MessageId":
+    def successor(self) -> MessageId:
         """The next possible id. A scan that starts there continues after this message."""
         if self.sequence == _MAX_SEQUENCE:
             return MessageId(self.timestamp + 1)
@@ -198,7 +197,7 @@ def position_id(position: Position) -> MessageId:
     if re.fullmatch(r"\d{1,18}:\d{1,5}|\d{13}", text):
         return MessageId(*map(int, text.split(":")))
     try:
-        return MessageId(epoch_ms(parse_datetime(text)))
+        return MessageId(epoch_ms(datetime.fromisoformat(text)))
     except ValueError:
         expected = "earliest, latest, -10m, 1700000000000:12, epoch milliseconds or 2026-03-29T02:30:00Z"
         raise ValueError(f"invalid position {text!r}: expected {expected}") from None

@@ -66,7 +66,7 @@ class Push:
     """False if a batch has failed without saying at which message."""
     _is_failure_acknowledged = False
     """The failure is that of the last consumed message."""
-    on_progress: "Callable[[Push], None] | None" = None
+    on_progress: Callable[[Push], None] | None = None
     """Called on the listener's thread when a partial result is due."""
 
     def __init__(self, pushed: _decode.Pushed, is_batch: bool, runs_tasks: bool = False, new_context: NewContext | None = None) -> None:
@@ -326,12 +326,12 @@ class Push:
             )
         return fields + STOP
 
-    def retries_hung(self, other: "Push") -> bool:
+    def retries_hung(self, other: Push) -> bool:
         """Returns whether `other` is hung, and this push is a later attempt at its message."""
         first = self.messages[0]
         return other._hung_attempts is not None and first.attempt > other._hung_attempts.get(first.id, first.attempt)
 
-    def conflicts_with(self, other: "Push") -> bool:
+    def conflicts_with(self, other: Push) -> bool:
         if other._hung_attempts is not None:
             return any(each.id in other._hung_attempts for each in self.messages)
         if self._ordering not in ("key", "none") or self._ordering != other._ordering:

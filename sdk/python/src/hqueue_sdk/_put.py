@@ -5,7 +5,7 @@ import struct
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from types import NoneType
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _decode, _encode, _fields, _runtime
 from ._brokers import Brokers, Progress
@@ -16,8 +16,6 @@ from ._message import Data, MessageId, Receipt, epoch_ms
 from ._silence import Patience
 from ._threads import has_greenlets
 from ._watchdog import CHECK_SECONDS
-
-T = TypeVar("T")
 
 PUBLISHED = _decode.struct(_decode.Published)
 _REQUEST_HEAD = _encode.field_head(STRUCT, _fields.PUBLISH_ARGS_REQUEST) + _encode.sequence_head(_fields.PUBLISH_REQUEST_MESSAGES, STRUCT, 1)
@@ -117,7 +115,7 @@ def publish_blocking(brokers: Brokers, arguments: bytes, is_idempotent: bool) ->
             _runtime.call_soon(functools.partial(abandon, loans, progress.loans))
 
 
-def call_here(brokers: Brokers, progress: Progress, request: bytes, read: Callable[[bytes], T | None]) -> T | None:
+def call_here[T](brokers: Brokers, progress: Progress, request: bytes, read: Callable[[bytes], T | None]) -> T | None:
     """Makes a call on a borrowed connection. If this returns None, the I/O thread has to make or finish the call, with `progress`."""
     loans = brokers.loans
     held = progress.loans

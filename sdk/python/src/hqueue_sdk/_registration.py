@@ -71,7 +71,7 @@ class Registration:
             return {}
         return {name: policy for name, policy in self.tasks.copy().items() if policy.slots}
 
-    def accompany(self, main: "Registration", slots: int) -> None:
+    def accompany(self, main: Registration, slots: int) -> None:
         """Makes this the registration for one of the separate tasks of `main`."""
         self.connections = slots
         self.connections_is_default = False

@@ -83,7 +83,7 @@ class Routes:
     async def recount(self) -> None:
         try:
             await asyncio.wait_for(self.count(), _RECOUNT_TIMEOUT_SECONDS)
-        except (Error, asyncio.TimeoutError):
+        except (TimeoutError, Error):
             # The old count is kept until a batch is stored or none is left, so that an outage delays messages only once.
             self._count_expires = math.inf
 

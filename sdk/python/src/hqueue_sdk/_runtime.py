@@ -17,15 +17,14 @@ import os
 import sys
 import weakref
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._errors import ClosedError, Error, internal_error
 from ._loop import Loop
 from ._threads import Action, Waiter, Workers, logger, native
 from ._waiting import within
 
-T = TypeVar("T")
-Job = Coroutine[Any, Any, T]
+type Job[T] = Coroutine[Any, Any, T]
 OnError = Callable[[Error], object]
 
 _MAX_REPORTS = 1000
@@ -124,7 +123,7 @@ def call_soon(action: Action) -> None:
         loop().call_soon_threadsafe(action)
 
 
-def spawn(job: Job[T], on_death: OnError | None = None) -> asyncio.Task[T]:
+def spawn[T](job: Job[T], on_death: OnError | None = None) -> asyncio.Task[T]:
     """Starts a task from the I/O thread. Either the caller reads its result, or `on_death` fails the work that it held."""
     current = process()
 
@@ -138,7 +137,7 @@ def spawn(job: Job[T], on_death: OnError | None = None) -> asyncio.Task[T]:
     return task
 
 
-def _retire(task: asyncio.Task[T]) -> BaseException | None:
+def _retire[T](task: asyncio.Task[T]) -> BaseException | None:
     """Reads the exception, or asyncio would log it if the caller has stopped waiting."""
     process().tasks.discard(task)
     return None if task.cancelled() else task.exception()
@@ -212,7 +211,7 @@ def waker(future: asyncio.Future[None]) -> Action:
     return wake
 
 
-class _Call(Generic[T]):
+class _Call[T]:
     """A job that the I/O thread runs for a caller. If the caller leaves the `with` block early, the job is cancelled."""
 
     def __init__(self, job: Job[T], wake: Action) -> None:
@@ -238,7 +237,7 @@ class _Call(Generic[T]):
         self._wake()
 
 
-def block_on(job: Job[T], wake_every: float | None = None) -> T:
+def block_on[T](job: Job[T], wake_every: float | None = None) -> T:
     """Runs a job for a thread of the application. The job enforces its own deadline."""
     try:
         check_can_wait()
@@ -252,7 +251,7 @@ def block_on(job: Job[T], wake_every: float | None = None) -> T:
     return call.task.result()
 
 
-async def wait_on(job: Job[T]) -> T:
+async def wait_on[T](job: Job[T]) -> T:
     """Runs a job for a task of the application."""
     done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     notice_fork()

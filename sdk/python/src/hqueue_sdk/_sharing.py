@@ -3,7 +3,7 @@
 import asyncio
 import copy
 from collections.abc import Awaitable, Callable
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar
 
 from . import _decode, _runtime
 from ._connection import Connection
@@ -47,10 +47,7 @@ class Shared:
         self.is_retired = True
 
 
-S = TypeVar("S", bound=Shared)
-
-
-class Sharing(Generic[S]):
+class Sharing[S: Shared]:
     """The shared connections of one kind. A broker gets another when they are full, so that no queue waits for room."""
 
     def __init__(self, kind: type[S], timeout: float, on_failure: Callable[[Target, Error], None] = lambda *_: None) -> None:

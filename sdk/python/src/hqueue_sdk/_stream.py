@@ -46,7 +46,7 @@ class Stream:
         is_answered = not self._results and all(push.job.is_abandoned for push in self.unanswered.values())
         return self._is_detached and is_answered and self.connection.is_closed_by_broker and not self._has_error
 
-    async def read(self, on_frame: Callable[["Stream", _decode.BrokerFrame], None]) -> None:
+    async def read(self, on_frame: Callable[[Stream, _decode.BrokerFrame], None]) -> None:
         """Runs until the stream ends, and raises the reason."""
 
         def handle(data: bytes) -> None:

@@ -25,7 +25,7 @@ _LAST_RESULTS_SECONDS = 0.5
 _MAX_LOGGED_JOBS = 100
 """This keeps a line of the log to about 2 KiB."""
 
-listening: contextvars.ContextVar["BaseSubscriber | None"] = contextvars.ContextVar("listening", default=None)
+listening: contextvars.ContextVar[BaseSubscriber | None] = contextvars.ContextVar("listening", default=None)
 """The subscriber whose listener is running in this thread or task."""
 
 

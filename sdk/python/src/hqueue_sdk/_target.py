@@ -10,7 +10,7 @@ class Identity(NamedTuple):
     created_ms: int | None
     """When the queue was created, or None if it does not exist."""
 
-    def matches(self, other: "Identity") -> bool:
+    def matches(self, other: Identity) -> bool:
         return bool(self.cluster) and self.cluster == other.cluster
 
 

@@ -107,7 +107,7 @@ class Workers:
     def start(self, number: int = 1) -> None:
         threading.Thread(target=self._work, name=f"hqueue-{self._name}-{number}", daemon=True).start()
 
-    def set_limit(self, limit: int, starter: "Workers") -> None:
+    def set_limit(self, limit: int, starter: Workers) -> None:
         """If all workers are busy, none is there to start the next one. A thread of `starter` does that."""
         is_raised = limit > self._limit
         self._limit = limit

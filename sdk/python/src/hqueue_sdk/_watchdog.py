@@ -48,7 +48,7 @@ class Watchdog:
             except Error:
                 # A broker that refuses the ping or its connection is not frozen.
                 self.answering.discard(target)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 self.answering.discard(target)
                 for connection in late:
                     connection.close(f"no reply to ping within {PATIENCE_SECONDS:g} s")

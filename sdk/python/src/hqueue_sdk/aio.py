@@ -14,7 +14,7 @@ import contextvars
 import ssl
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self
 
 from . import _cancel, _explain, _job_status, _named, _put
 from ._awaitables import Opening, coroutine_function, settle
@@ -37,9 +37,6 @@ from ._signals import stopping
 from ._subscriber import BaseSubscriber, listening
 from ._threads import Action
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
 __all__ = ["Client", "Producer", "Puller", "Queue", "Scanner", "Subscriber", "connect"]
 
 
@@ -53,7 +50,7 @@ class _Closing(Resource):
         check_timeout(timeout)
         return settle(self, self._close, timeout, current_sender())
 
-    async def __aenter__(self) -> "Self":
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -61,7 +58,7 @@ class _Closing(Resource):
 
 
 class _Iterating(_Closing, Reader):
-    def __aiter__(self) -> "Self":
+    def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Message:

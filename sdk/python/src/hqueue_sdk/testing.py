@@ -17,12 +17,9 @@ import sysconfig
 import tempfile
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Self
 
 from . import _test_broker
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 __all__ = ["Broker"]
 
@@ -124,7 +121,7 @@ class Broker:
         self._reservation.close()
         shutil.rmtree(self.directory, ignore_errors=True)
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

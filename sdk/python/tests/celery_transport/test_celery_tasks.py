@@ -1,6 +1,6 @@
 """Tasks, from the call to the result."""
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 from celery import chord
@@ -37,7 +37,7 @@ def test_beat(shop, pool):
 @pytest.mark.parametrize("protocol", [1, 2])
 def test_an_eta_waits_in_the_broker(shop, protocol):
     shop.settings["task_protocol"] = protocol
-    due = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=30)
+    due = datetime.now(UTC).replace(microsecond=0) + timedelta(days=30)
     for eta in (due, due.replace(tzinfo=None), due.astimezone(timezone(timedelta(hours=-7)))):
         shop.step.apply_async(["later"], eta=eta)
     delayed = rows(shop.broker, "delayed", "list", "celery")
@@ -52,11 +52,11 @@ def test_a_task_that_is_released_early_takes_no_slot(shop, protocol, monkeypatch
     monkeypatch.setattr(_envelope, "_due", lambda _: None)
     for _ in range(3):
         shop.step.apply_async(["tomorrow"], countdown=86400)
-    due = datetime.now(timezone.utc) + timedelta(seconds=3)
+    due = datetime.now(UTC) + timedelta(seconds=3)
     soon = shop.step.apply_async(["soon"], eta=due)
     shop.step.delay("now").get(TIMEOUT)
     soon.get(TIMEOUT)
-    assert datetime.now(timezone.utc) >= due
+    assert datetime.now(UTC) >= due
     assert sorted(shop.begun()) == ["now", "soon"]
     wait(lambda: shop.broker.run("jobs", "celery", "celery").count("deferred") == 3)
 

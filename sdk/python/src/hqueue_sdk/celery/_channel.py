@@ -34,7 +34,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
     do_restore = False
     from_transport_options = ()
 
-    def __init__(self, connection: "Transport", **kwargs: object) -> None:
+    def __init__(self, connection: Transport, **kwargs: object) -> None:
         super().__init__(connection, **kwargs)
         self.tasks: Mapping[str, Any] | None = None
         """The tasks by name, if this is a worker's channel for them."""

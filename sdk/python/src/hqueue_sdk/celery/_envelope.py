@@ -6,7 +6,7 @@
 import base64
 import contextlib
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from celery.utils.time import maybe_iso8601
@@ -111,5 +111,5 @@ def _due(eta: object) -> datetime | None:
     if due is None:
         return None
     if due.tzinfo is None:
-        due = due.replace(tzinfo=timezone.utc)
-    return due if due > datetime.now(timezone.utc) else None
+        due = due.replace(tzinfo=UTC)
+    return due if due > datetime.now(UTC) else None

@@ -37,7 +37,7 @@ class Settings:
     context_per_thread: bool = False
 
     @classmethod
-    def read(cls, alias: str, options: Mapping[str, Any]) -> "Settings":
+    def read(cls, alias: str, options: Mapping[str, Any]) -> Settings:
         known = [each.name for each in fields(cls)]
         if unknown := [name for name in options if name not in known]:
             raise ImproperlyConfigured(f"TASKS[{alias!r}] has the unknown option {unknown[0]!r}: expected one of {', '.join(known)}")

@@ -34,7 +34,7 @@ async def astatus(task: Any, job_id: str | None) -> JobStatus:
     return RECORDED if sender is None else await sender.astatus(job_id)
 
 
-def _sender(task: Any) -> "Sender | None":
+def _sender(task: Any) -> Sender | None:
     # Django loads this module before the task framework is ready.
     from .backend import HQueueBackend
 

@@ -3,10 +3,10 @@
 import datetime
 import decimal
 import inspect
-import sys
 import types
 import typing
 import uuid
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
@@ -17,11 +17,7 @@ _NOT_STRINGS = (None, type(None), int, float, bool, ...)
 
 def signature(function: Callable[..., Any], *, follow_wrapped: bool) -> inspect.Signature:
     """Leaves the undefined names in deferred annotations as forward references."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)
-    return inspect.signature(function, follow_wrapped=follow_wrapped)
+    return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)
 
 
 def type_of(function: Callable[..., Any], parameter: inspect.Parameter) -> str | None:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterable, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from .. import _decode, _named, _runtime
 from .._errors import Error
@@ -15,8 +15,6 @@ from ._named_jobs import NamedJob, put_chunk
 from ._outlet import Outlet
 from ._sender import Sender
 from ._task import PreparedJob
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -114,7 +112,7 @@ async def _store_with_ids(outlet: Outlet, jobs: Sequence[PreparedJob], *, is_blo
     return ids
 
 
-def _complete(blocking: Coroutine[Any, Any, T]) -> T:
+def _complete[T](blocking: Coroutine[Any, Any, T]) -> T:
     try:
         blocking.send(None)
     except StopIteration as end:

@@ -84,7 +84,7 @@ class Channel:
         self._unfinished = b""
 
     @staticmethod
-    def inherited() -> "Channel | None":
+    def inherited() -> Channel | None:
         """Returns the channel if this process is a child, and hides it from the programs that jobs start."""
         if VARIABLE not in os.environ:
             return None

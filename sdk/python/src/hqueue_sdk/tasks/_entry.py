@@ -30,7 +30,7 @@ _ORDERED_BY_KEY = _encode.number(_fields.PUBLISH_REQUEST_ORDERED_BY_KEY, BOOL, T
 class Entry:
     """It is created on the caller's thread, because a mapping or a time zone may run application code."""
 
-    caller: "Caller"
+    caller: Caller
 
     def __init__(self, request: Request) -> None:
         self.is_idempotent = request.idempotency_key is not None

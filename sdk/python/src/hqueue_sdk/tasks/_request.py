@@ -70,7 +70,7 @@ class Request:
     idempotency_key: Data | None = None
     transaction: object = None
 
-    def with_value(self, value: bytes, headers: Mapping[str, Data] | None) -> "Request":
+    def with_value(self, value: bytes, headers: Mapping[str, Data] | None) -> Request:
         """A faster `dataclasses.replace`."""
         request = object.__new__(Request)
         request.__dict__ = self.__dict__.copy()

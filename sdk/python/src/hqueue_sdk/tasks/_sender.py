@@ -81,7 +81,7 @@ class Sender:
     def queue(self) -> Queue:
         return self.client.queue(self.name)
 
-    def without_client(self) -> "Sender":
+    def without_client(self) -> Sender:
         """Returns a sender with the same settings that connects through the environment."""
         return Sender(self.name, None, self._partitions, self._ttl, self._retry_for, self._dedup_ms)
 

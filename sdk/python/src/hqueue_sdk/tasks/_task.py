@@ -3,16 +3,13 @@
 import functools
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 from .._message import Data, Receipt
 from .._named import IfPending
 from ._arguments import Arguments, recorded
 from ._outlet import Outlet
 from ._request import Request, with_hook_headers
-
-P = ParamSpec("P")
-R_co = TypeVar("R_co", covariant=True)
 
 Put = Callable[[Request], Receipt]
 
@@ -40,7 +37,7 @@ class PreparedJob:
         return f"<PreparedJob {self.task}>"
 
 
-class Enqueuer(Generic[P]):
+class Enqueuer[**P]:
     """Enqueues the jobs of a task with fixed options, from `Task.using`."""
 
     def __init__(self, outlet: Outlet, arguments: Arguments, request: Request) -> None:
@@ -71,7 +68,7 @@ class Enqueuer(Generic[P]):
         return request.with_value(*self._arguments.encode(args, kwargs, headers, is_sorted=request.idempotency_key is not None))
 
 
-class Task(Enqueuer[P], Generic[P, R_co]):
+class Task[**P, R_co](Enqueuer[P]):
     """A function that `Tasks.task` has decorated. Calling it runs the function here, without a broker and without the hook."""
 
     def __init__(self, outlet: Outlet, function: Callable[P, R_co], name: str, arguments: Arguments) -> None:

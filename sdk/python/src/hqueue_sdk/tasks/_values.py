@@ -6,8 +6,6 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-from .._times import parse_datetime, parse_time
-
 SCALARS = frozenset((str, int, float, bool, type(None)))
 TYPES: dict[str, type] = {"UUID": UUID, "Decimal": Decimal, "datetime": datetime, "date": date, "time": time}
 """`datetime` comes before `date`, which is its base class."""
@@ -17,9 +15,9 @@ MIXED = "mixed"
 _PARSERS: dict[str, Callable[[str], object]] = {
     "UUID": UUID,
     "Decimal": Decimal,
-    "datetime": parse_datetime,
+    "datetime": datetime.fromisoformat,
     "date": date.fromisoformat,
-    "time": parse_time,
+    "time": time.fromisoformat,
 }
 
 

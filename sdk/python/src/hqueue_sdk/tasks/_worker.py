@@ -68,7 +68,7 @@ class Subscription:
     """Called after each reconnection, and whenever `refresh_seconds` have passed."""
     refresh_seconds: Callable[[], float | None] = lambda: None
 
-    def announcing(self, announce: Callable[[str], None]) -> "Subscription":
+    def announcing(self, announce: Callable[[str], None]) -> Subscription:
         """Returns a copy that reports its queue and tasks when it is ready."""
 
         def on_attached() -> None:
@@ -78,7 +78,7 @@ class Subscription:
 
         return replace(self, on_attached=on_attached)
 
-    def logging_jobs(self) -> "Subscription":
+    def logging_jobs(self) -> Subscription:
         """Returns a copy that logs a line for each job."""
         return replace(self, listener=logging_jobs(self.sender.name, self.listener))
 
