@@ -7,6 +7,7 @@ use hqueue_tests::acknowledged::Acknowledged;
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::message::to_put;
 use hqueue_tests::order::check_order;
+use hqueue_tests::webhook::{Receiver, status};
 use hqueue_tests::{Broker, Consumer, PATIENCE, wait};
 
 /// A stop may take so long: the patience for calls under way is 8 s.
@@ -95,6 +96,32 @@ fn a_signal_during_the_start_ends_it() {
     assert!(!broker.log().contains("panicked"));
     broker.restart();
     assert_eq!(broker.scan("q", 0).len(), 20_000);
+}
+
+#[test]
+fn a_signal_during_the_start_repeats_nothing_that_was_delivered_meanwhile() {
+    let mut broker = Broker::start();
+    broker.create("q", 1);
+    let receiver = Receiver::start(|_, _| status("200"));
+    broker.subscribe("q", "s", &receiver.url(), &[]);
+    broker.stop();
+    // The start waits a while for this file, and nobody writes to the pipe.
+    let pipe = broker.data().join("attempts.jsonl");
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let _open = std::fs::File::options().read(true).write(true).open(&pipe).unwrap();
+    broker.launch();
+    wait("the queue is open", PATIENCE, || broker.run(&["status", "q"]).code == Some(0));
+    broker.put("q", 0, &["first"]);
+    broker.wait_for_no_lag("q", "s");
+    broker.terminate();
+    assert_eq!(broker.ended(BOUND).code(), Some(0));
+    assert!(!broker.log().contains("before the broker was up"), "{}", broker.log());
+
+    std::fs::remove_file(pipe).unwrap();
+    broker.restart();
+    broker.put("q", 0, &["second"]);
+    receiver.wait_for(2);
+    assert_eq!(receiver.bodies(), ["first", "second"]);
 }
 
 #[test]

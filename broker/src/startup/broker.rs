@@ -57,7 +57,19 @@ impl Broker {
     ///
     /// The future is boxed, like that of `shut_down`, so that the broker is not compiled again in the crate that awaits it.
     pub fn start(options: Options) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(async move { Self::assemble(&Config::new(options)?).await })
+        Box::pin(async move {
+            let (broker, rest) = Self::launch(options).await?;
+            // If the caller abandons the start, the ports close again.
+            let abandoned = broker.listeners.close.clone().drop_guard();
+            rest.await;
+            abandoned.disarm();
+            Ok(broker)
+        })
+    }
+
+    /// The first part of [`start`](Self::start). The broker already serves its open queues, and the returned future completes the start.
+    pub fn launch(options: Options) -> BoxFuture<'static, Result<(Self, BoxFuture<'static, ()>), StartError>> {
+        Box::pin(async move { Self::assemble(Config::new(options)?).await })
     }
 
     /// Validates the options as a start does, without using the data directory or the network.
@@ -65,7 +77,7 @@ impl Broker {
         Config::new(options).map(drop)
     }
 
-    async fn assemble(config: &Config) -> Result<Self, StartError> {
+    async fn assemble(config: Config) -> Result<(Self, BoxFuture<'static, ()>), StartError> {
         warn_if_open(&config.access);
         let memory = MemoryBudgets::new(config.memory_limit, config.tail_cache_bytes, config.max_message_bytes);
         crate::descriptors::raise_limit();
@@ -74,7 +86,7 @@ impl Broker {
         // The ports are bound early, because they are advertised before they accept connections.
         let (thrift, http) = (Port::bind(config.listen)?, config.http.map(Port::bind).transpose()?);
         let (address, http_address) = (thrift.address, http.as_ref().map(|port| port.address));
-        let starting = start_services(config, &folder, &memory, address, http_address).boxed();
+        let starting = start_services(&config, &folder, &memory, address, http_address).boxed();
         let services = match http.as_ref().filter(|_| config.needs_servers()) {
             Some(port) => port.answer_probes_during(starting, config.access.http_tls()).await??,
             None => starting.await?,
@@ -100,22 +112,23 @@ impl Broker {
             let server = http::serve(port.listen()?, guard, api, Arc::clone(&source), config.max_message_bytes, close.clone());
             listeners.spawn("the http server", server);
         }
-        listeners.spawn("the server", server.run(listener, close.clone().cancelled_owned()).map(drop));
-        // If the caller abandons the start, the ports close again.
-        let abandoned = close.drop_guard();
-        services.reconciler.loaded(Duration::MAX).await;
-        announce(context.router.placement(), &context.scope).await;
-        services.reconciler.move_former_failures(folder.path().join(FAILURES_FILE)).await;
-        abandoned.disarm();
+        listeners.spawn("the server", server.run(listener, close.cancelled_owned()).map(drop));
+        let (reconciler, context, data) = (Arc::clone(&services.reconciler), Arc::clone(context), folder.path().to_owned());
         #[cfg(feature = "postgres")]
-        for outbox in &config.outboxes {
-            let cluster = folder.cluster_id()?.unwrap_or_default();
-            let memory = source.memory.budget(crate::memory::Use::Outbox);
-            crate::outbox::start(outbox, &cluster, &services.api, context, memory, config.max_message_bytes);
-        }
-        source.started.store(true, Ordering::Relaxed);
-        tracing::info!(broker = context.identity.name, %address, data = %folder.path().display(), "serving");
-        Ok(Self { address, http_address, console_url, services, listeners, _folder: folder })
+        let (api, cluster) = (Arc::clone(&services.api), folder.cluster_id()?.unwrap_or_default());
+        let rest = async move {
+            reconciler.loaded(Duration::MAX).await;
+            announce(context.router.placement(), &context.scope).await;
+            reconciler.move_former_failures(data.join(FAILURES_FILE)).await;
+            #[cfg(feature = "postgres")]
+            for outbox in &config.outboxes {
+                let memory = source.memory.budget(crate::memory::Use::Outbox);
+                crate::outbox::start(outbox, &cluster, &api, &context, memory, config.max_message_bytes);
+            }
+            source.started.store(true, Ordering::Relaxed);
+            tracing::info!(broker = context.identity.name, %address, data = %data.display(), "serving");
+        };
+        Ok((Self { address, http_address, console_url, services, listeners, _folder: folder }, rest.boxed()))
     }
 
     /// Where clients reach it.

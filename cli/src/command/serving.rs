@@ -21,6 +21,9 @@ use crate::signals::Signals;
 use crate::stderr::say;
 use crate::values::{self, UNLIMITED};
 
+/// Calls in flight get 8 s. A queue that is still being recovered can take minutes, and loses nothing if that is cut short.
+const EARLY_STOP_TIME: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// The flags of every broker.
 #[derive(Args, Debug)]
 pub(crate) struct Serving {
@@ -274,15 +277,23 @@ impl Serving {
         let _reloads = self.security.apply(&mut options)?;
         let mut signals = Signals::new()?;
         let scheme = if options.security.is_some() { "https" } else { "http" };
-        let start = Broker::start(options);
-        let broker = tokio::select! {
-            started = start => started.map_err(Failure::failed)?,
+        let (broker, rest_of_start) = tokio::select! {
+            started = Broker::launch(options) => started.map_err(Failure::failed)?,
             // Nothing was promised to anybody yet: there is nothing to end in order.
             name = signals.next() => {
                 say(format_args!("hqueue: {name} before the broker was up, exiting"));
                 return Ok(());
             }
         };
+        tokio::select! {
+            () = rest_of_start => {}
+            // The queues that are open have been delivering meanwhile.
+            name = signals.next() => {
+                say(format_args!("hqueue: {name} during the start, stopping"));
+                signals.or_end(async { _ = tokio::time::timeout(EARLY_STOP_TIME, broker.stop()).await }).await;
+                return Ok(());
+            }
+        }
         say(format_args!("hqueue: serving on {}, data in {}; stop with ^C", broker.address(), self.data.display()));
         if self.hold_delivery {
             say(format_args!("hqueue: delivery is held until a start without --hold-delivery"));
