@@ -9,7 +9,6 @@ import signal
 import socket
 import subprocess
 import sys
-import sysconfig
 import threading
 import time
 from collections.abc import Iterator
@@ -46,11 +45,7 @@ def serving(server: str, port: int, url: str, directory: Path, flags: str = "", 
     [hooks] = re.findall(r"as `gunicorn.conf.py`.*?```python\n(.*?)```", manual, re.DOTALL)
     (directory / "gunicorn.conf.py").write_text(hooks)
     environment = os.environ | {"HQUEUE_CONNECT": url, "HOME": str(directory)}
-    if server == "uwsgi":
-        # Debian's uWSGI loads the system's Python as a plugin.
-        environment |= {"UWSGI_PLUGINS": "python3", "PATH": "/usr/bin", "PYTHONPATH": f"{PACKAGE / 'src'}:{sysconfig.get_path('purelib')}"}
-    else:
-        environment["PATH"] = str(Path(sys.executable).parent)
+    environment["PATH"] = str(Path(sys.executable).parent)
     with (directory / "log").open("ab") as log:
         words = shlex.split(command.replace("8000", str(port))) + shlex.split(flags)
         process = subprocess.Popen(
