@@ -37,11 +37,12 @@ fn what_the_last_release_would_mishandle_waits_until_it_has_left() {
     cluster.wait_until_owned("q", 1);
 
     let broker = &cluster.brokers[0];
-    let resume = || broker.run(&["resume", "q", "s", "--key", "k"]);
-    resume().refused(1, &["upgrade broker other at 127.0.0.1:1, which runs 0.1.6"]);
+    let warnings = || broker.run(&["status", "q"]).text().to_owned();
+    let advice = "upgrade broker other at 127.0.0.1:1, which runs 0.1.6";
+    assert!(warnings().contains(advice), "{}", warnings());
+    broker.run(&["resume", "q", "s", "--key", "k"]).text();
     broker.put("q", 0, &["v"]);
 
     cluster.hand.delete("/brokers/other");
-    wait("the member has left", PATIENCE, || broker.log().contains("are offline until it is back"));
-    resume().text();
+    wait("the member has left", PATIENCE, || !warnings().contains(advice));
 }

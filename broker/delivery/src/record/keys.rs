@@ -26,6 +26,7 @@ pub enum Index {
     Class(Class),
     Age,
     Key,
+    /// Only 0.1.6 reads this index. It may still take a partition over.
     Side,
 }
 
