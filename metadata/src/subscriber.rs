@@ -65,7 +65,8 @@ pub struct SubscriberRecord {
     /// The same for the topics and prefixes of a subscriber with fixed endpoints. It is no longer stored once they have changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_topics: Option<String>,
-    /// The id of the newest dead letter at that time, unless it was unknown. Unlike the clock, those ids never step back.
+    /// The id of the newest dead letter before this subscriber's first one, or `pending` until it has one. Unlike the clock, those ids
+    /// never step back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_earlier_letter: Option<String>,
     /// The time of the latest `resume`, in milliseconds since 1970. Each one raises it.
@@ -168,12 +169,14 @@ impl SubscriberRecord {
         self.created = now_ms;
         self.first_match = seal_match(&self.options.filter);
         self.first_topics = self.seal_topics();
+        self.last_earlier_letter = Some("pending".to_owned());
     }
 
     /// The lowest id that a dead letter of this subscriber can have. Lower ones are those of an earlier subscriber with its name.
+    /// It is [`MessageId::MAX`] until the subscriber's first letter is about to be stored.
     pub fn first_own_letter(&self) -> MessageId {
-        let last_earlier = self.last_earlier_letter.as_deref().and_then(|id| id.parse().ok());
-        last_earlier.map_or(MessageId::new(self.created, 0), MessageId::successor)
+        let Some(last_earlier) = &self.last_earlier_letter else { return MessageId::new(self.created, 0) };
+        last_earlier.parse().map_or(MessageId::MAX, MessageId::successor)
     }
 
     /// Whether it has fixed endpoints and topics or prefixes, and is known never to have had other topics.
@@ -241,6 +244,16 @@ mod tests {
         assert_eq!(record.first_own_letter(), MessageId::new(900, 4));
         record.last_earlier_letter = None;
         assert_eq!(record.first_own_letter(), MessageId::new(100, 0));
+    }
+
+    #[test]
+    fn a_new_subscriber_owns_no_letter() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat/fixtures/v9/new-subscriber.json");
+        let stored = SubscriberRecord::from_payload(&std::fs::read(path).unwrap()).unwrap();
+        assert_eq!(stored.first_own_letter(), MessageId::MAX);
+        let mut new = SubscriberRecord::default();
+        new.set_created(100);
+        assert_eq!(new, stored);
     }
 
     #[test]

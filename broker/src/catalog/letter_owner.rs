@@ -4,7 +4,8 @@
 //! it is not that subscriber's own. Two facts show whose it is:
 //!
 //! - A subscriber that still has its first topics, or its first conditions on headers, cannot have made a letter that they exclude. This needs no clock.
-//! - Otherwise it owns the letters that were stored since it was added. Their ids keep rising if the clock steps back.
+//! - Otherwise it owns the letters from its first one on, whose place is noted in its record before that letter is stored. Letters' ids keep
+//!   rising if the clock steps back.
 //!
 //! Whatever reads letters applies the rule to each. Counts use the index, in which those letters are set apart.
 
@@ -83,6 +84,7 @@ mod tests {
         let mut record = SubscriberRecord::default();
         record.set_filter(first);
         record.set_created(CREATED);
+        record.last_earlier_letter = Some(MessageId::new(CREATED, 0).to_string());
         record.set_filter(present);
         Recipient::new(&record)
     }

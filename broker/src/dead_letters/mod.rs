@@ -89,8 +89,26 @@ impl DeadLetters {
         Ok(owner.map_or(Location::Local(letters), Location::Remote))
     }
 
+    /// Call this before a letter is stored. If it is the subscriber's first, its record gets the id at which earlier subscribers' letters end.
+    async fn begin_own_letters(&self, queue: &str, subscriber: &str) -> Result<(), Refusal> {
+        let queue = self.registry.find(queue.as_bytes()).await?;
+        let recipient = queue.recipient(subscriber);
+        if recipient.first_own_letter != Some(MessageId::MAX) {
+            return Ok(());
+        }
+        let last_earlier = self.last_id(&queue).await?.unwrap_or(MessageId::MIN);
+        let note = |record: &mut SubscriberRecord| {
+            // Another partition may have been first, or the name may have been reused.
+            if record.first_own_letter() == MessageId::MAX && record.created == recipient.created {
+                record.last_earlier_letter = Some(last_earlier.to_string());
+            }
+            Ok(())
+        };
+        self.metadata.update(&paths::subscriber(queue.name.as_str(), subscriber), note).await.map(drop)
+    }
+
     /// An id that no letter of the queue exceeds so far, unless it has never had one.
-    pub async fn last_id(&self, queue: &Queue) -> Result<Option<MessageId>, Refusal> {
+    async fn last_id(&self, queue: &Queue) -> Result<Option<MessageId>, Refusal> {
         match self.locate(Origin::Client, queue).await? {
             Location::Absent => Ok(None),
             Location::Local(letters) => Ok(letters.store.committed(0)?.last),
@@ -218,9 +236,10 @@ impl DeadLetterBox for DeadLetters {
 
     fn keep(&self, batch: Vec<DeadLetter>) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let Some(queue) = batch.first().map(|letter| letter.queue.clone()) else { return Ok(()) };
+            let Some(DeadLetter { queue, subscriber, .. }) = batch.first() else { return Ok(()) };
+            self.begin_own_letters(queue, subscriber).await.map_err(|refusal| refusal.message)?;
+            let letters = self.find_or_create(queue).await.map_err(|refusal| refusal.message)?;
             let messages = batch.into_iter().map(|letter| letter_format::letter(&letter)).collect::<Result<_, _>>()?;
-            let letters = self.find_or_create(&queue).await.map_err(|refusal| refusal.message)?;
             self.add(Origin::Client, &letters, messages).await.map_err(|refusal| refusal.message)
         })
     }

@@ -9,7 +9,6 @@ use hqueue_coordination::{Claim, Node, Observed, claim};
 use hqueue_metadata::{GiveUpAfter, SubscriberRecord, SubscriptionConfig, paths};
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
-use hqueue_protocol::id::MessageId;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -27,8 +26,6 @@ const LOCK_CHECK: Duration = Duration::from_millis(250);
 /// How far our ZooKeeper server may lag behind the one where a lock was taken.
 const REPLICATION_LAG: Duration = Duration::from_secs(2);
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-/// This covers a handover of the dead-letter queue.
-const LETTERS_PATIENCE: Duration = Duration::from_secs(2);
 
 /// In a cluster this includes an ephemeral node, which disappears if the broker dies.
 pub struct SubscriberLock<'a> {
@@ -258,10 +255,7 @@ impl SubscriberRecords {
     /// Writes a new record, after its checkpoints, and waits until the subscription runs on this broker.
     pub async fn create(&self, queue: &Queue, name: &str, record: &SubscriberRecord) -> Result<(), Refusal> {
         let mut stamped = record.clone();
-        // Workers have to start even while the dead letters are offline.
-        let last_letter = timeout(LETTERS_PATIENCE, self.broker.dead_letters.last_id(queue)).await.ok().and_then(Result::ok);
         stamped.set_created(Moment::now().0);
-        stamped.last_earlier_letter = last_letter.map(|id| id.unwrap_or(MessageId::MIN).to_string());
         if !self.broker.metadata.create(&record_path(queue, name)?, &stamped).await? {
             return Err(already_exists(queue, name));
         }
