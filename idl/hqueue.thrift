@@ -286,6 +286,18 @@ struct TJobChange {
   2: TJobStatus status
 }
 
+/** How many jobs are in each state of TJobStatus. */
+struct TJobCounts {
+  /** Delayed jobs, without schedules. Absent for a single task, because they are not counted by task. */
+  1: optional i64 scheduled,
+  2: i64 queued,
+  3: i64 running,
+  4: i64 retrying,
+  5: i64 dead,
+  /** The subscriber is paused, or the task that was asked for. */
+  6: bool isPaused
+}
+
 /** A delayed put that has not entered its partition yet. */
 struct TDelayedPut {
   1: string handle,
@@ -795,9 +807,19 @@ service HQueueService {
   /**
    * Cancels an unfinished job, and interrupts it if it is running. An empty subscriber means tasks. If it is applied, the job is skipped with
    * the reason cancelled, and is not pushed again. A repeated call is applied too, so the call can be repeated after any retryable error.
-   * A scheduled job needs the grant produce, a due one consume for the subscriber, and a dead one that is being retried admin.
+   * It needs the grant operate. For a scheduled job, produce is enough, and for a due one, consume for the subscriber.
    */
-  TJobChange cancelJob(1: Text queueName, 2: string jobID, 3: Text subscriber) throws (1: HQueueError error)
+  TJobChange cancelJob(1: Text queueName, 2: string jobID, 3: Text subscriber) throws (1: HQueueError error),
+  /**
+   * Like getJobStatus, but waits up to waitMs, and at most 20 s, while the job is scheduled, queued, running or retrying. It returns early
+   * if a later call on its connection would have to wait for it. An empty subscriber means tasks.
+   */
+  TJobStatus awaitJob(1: Text queueName, 2: string jobID, 3: Text subscriber, 4: i32 waitMs) throws (1: HQueueError error),
+  /**
+   * Counts the jobs of one task, or of all if `task` is empty, from the figures of subscriberStatus. An empty subscriber means tasks.
+   * While a partition is offline, the error is retryable.
+   */
+  TJobCounts countJobs(1: Text queueName, 2: Text subscriber, 3: binary task) throws (1: HQueueError error)
 }
 
 /** The settings of a new queue. */
@@ -1235,7 +1257,9 @@ struct TWorkload {
   /** They wait for a retry, the end of a deferral or an operator, or are ordered after a message that does. */
   3: i64 waiting,
   /** How long the oldest ready message has been due. */
-  4: double readySeconds
+  4: double readySeconds,
+  /** How many of the ready and waiting ones have failed or were deferred. */
+  5: optional i64 retrying
 }
 
 /** The figures of one task. The counters start at zero when a broker starts. */
@@ -1262,7 +1286,9 @@ struct TTaskStatus {
   /** Its unfinished jobs. Absent if they are not known. */
   13: optional TWorkload workload,
   /** Jobs that the task's expires or missed policy has skipped. */
-  14: optional i64 skipped
+  14: optional i64 skipped,
+  /** Unique jobs that were skipped, because an equal one had done their work. */
+  15: optional i64 duplicates
 }
 
 /** A consumer that is attached with a number of slots. */

@@ -20,6 +20,8 @@ pub(crate) struct TaskStatus {
     dead: i64,
     /// Jobs that the task's `expires` or `missed` has skipped.
     skipped: i64,
+    /// Unique jobs that were skipped, because an equal one had done their work.
+    duplicates: i64,
     /// Absent if the jobs could not all be counted, as when a partition is offline.
     #[serde(skip_serializing_if = "Option::is_none")]
     workload: Option<Workload>,
@@ -51,6 +53,7 @@ impl From<TTaskStatus> for TaskStatus {
             failed: task.failed.unwrap_or_default(),
             dead: task.dead.unwrap_or_default(),
             skipped: task.skipped.unwrap_or_default(),
+            duplicates: task.duplicates.unwrap_or_default(),
             workload: task.workload.map(Workload::from),
             run_seconds: task.run_micros.unwrap_or_default() as f64 / 1e6,
             recent_finished: task.recent_finished.unwrap_or_default(),

@@ -27,6 +27,7 @@ pub mod size;
 pub mod stored;
 pub mod text;
 pub mod tls;
+pub mod unique;
 mod untrusted;
 pub mod values;
 pub mod wire;

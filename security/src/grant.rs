@@ -13,23 +13,26 @@ pub enum Action {
     Monitor,
     Produce,
     Consume,
+    /// To monitor, and to cancel, retry, pause and unpause jobs.
+    Operate,
     Admin,
 }
 
 impl Action {
-    const ALL: [Self; 4] = [Self::Monitor, Self::Produce, Self::Consume, Self::Admin];
+    const ALL: [Self; 5] = [Self::Monitor, Self::Produce, Self::Consume, Self::Operate, Self::Admin];
 
     pub const fn name(self) -> &'static str {
         match self {
             Self::Monitor => "monitor",
             Self::Produce => "produce",
             Self::Consume => "consume",
+            Self::Operate => "operate",
             Self::Admin => "admin",
         }
     }
 
     fn includes(self, other: Self) -> bool {
-        self == other || matches!((self, other), (Self::Admin, _) | (Self::Consume, Self::Monitor))
+        self == other || matches!((self, other), (Self::Admin, _) | (Self::Consume | Self::Operate, Self::Monitor))
     }
 }
 
@@ -75,7 +78,7 @@ impl FromStr for Grant {
         let action = Action::ALL
             .into_iter()
             .find(|known| known.name().eq_ignore_ascii_case(action))
-            .ok_or_else(|| format!("unknown action {action:?}: expected monitor, produce, consume or admin"))?;
+            .ok_or_else(|| format!("unknown action {action:?}: expected monitor, produce, consume, operate or admin"))?;
         if subscribers.is_some() && action != Action::Consume {
             return Err("only consume can be limited to subscriber names".to_owned());
         }

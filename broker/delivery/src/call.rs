@@ -127,6 +127,8 @@ pub struct Request {
     pub is_ahead: bool,
     /// One of its messages may have been started before. This errs towards true.
     pub may_have_run: bool,
+    /// It may have a unique job, so its caller should report an [`Event::Succeeded`](crate::Event::Succeeded).
+    pub has_unique: bool,
     /// Set if a worker should remember its results.
     pub epoch: Option<Epoch>,
     /// For an adopted job: the epoch in which it began.

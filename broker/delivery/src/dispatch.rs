@@ -3,7 +3,7 @@
 use hqueue_metadata::Ordering;
 
 use crate::call::Capacity;
-use crate::choose::{self, CallLimits, Leader, Occurrences, Plan, Policy, Room, Selector, Step};
+use crate::choose::{self, CallLimits, Covers, Leader, Occurrences, Plan, Policy, Room, Selector, Step};
 use crate::fail::RetryState;
 use crate::lanes::{Bodies, Calls, Classes, LaneId, Lanes, Pacer};
 use crate::read::{Cursor, ReloadDepth, reload};
@@ -20,6 +20,7 @@ pub struct Dispatch<'a> {
     pub retry: &'a mut RetryState,
     pub redrives: Option<&'a mut Redrives>,
     pub occurrences: &'a mut Occurrences,
+    pub covers: &'a Covers,
     pub reload_depth: &'a mut ReloadDepth,
     pub policy: &'a Policy,
     pub record: Option<&'a Record>,
@@ -75,7 +76,8 @@ impl Dispatch<'_> {
         let leader = due.and_then(substitute).or(due);
         let wanted = if self.can_read { self.room().wanted(leader, capacity, self.bodies.bytes()) } else { 0 };
         let detachable = self.room().detachable(capacity.connections);
-        let limits = CallLimits { capacity, window: self.policy.window, detachable, is_fast, pacer, recipient };
+        let covers = Some(self.covers);
+        let limits = CallLimits { capacity, window: self.policy.window, detachable, is_fast, pacer, recipient, covers };
         // Without shares, redriven and ordinary messages take turns.
         let is_redrive_due = recipient.grant.map_or(!self.calls.was_last_redelivery(), |grant| grant.share.is_redrive);
         if let Some(redrives) = &mut self.redrives

@@ -94,6 +94,13 @@ pub enum Event<'a> {
         call: CallId,
         count: u32,
     },
+    /// The first `count` jobs of a call that [has unique ones](Request::has_unique) have certainly run to their end, and the partition
+    /// ended at `stored_to` before it was sent. This comes just before the event that finishes them.
+    Succeeded {
+        call: CallId,
+        count: u32,
+        stored_to: MessageId,
+    },
     /// A call continues with its first `count` messages. A worker has given the others back.
     Kept {
         call: CallId,

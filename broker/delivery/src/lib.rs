@@ -20,6 +20,8 @@
 //! A worker may take only some topics, each with a policy. `choose/step.rs` applies that just before a call, and `lanes/topics.rs` keeps
 //! the lanes that wait for another worker or for the end of their topic's pause.
 //!
+//! A unique job is skipped there too, if an equal one has done its work (`choose/unique.rs`).
+//!
 //! Fairness has two levels. [`Shares`] spans a subscriber's partitions, and gives each free slot to a task and a partition.
 //! `choose/selector.rs` then chooses the key.
 //!

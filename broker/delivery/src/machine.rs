@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::account::EndingQueue;
 use crate::call::{CallId, Capacity, Reply, Request};
-use crate::choose::{self, Occurrences, Policy, Room, Step};
+use crate::choose::{self, Covers, Occurrences, Policy, Room, Step};
 use crate::chunk::{Chunk, Position};
 use crate::dispatch::{self, Dispatch};
 use crate::ending::{Ending, How, IdRanges, Loss};
@@ -47,6 +47,7 @@ pub struct Delivery {
     cursor: Cursor,
     floor: Floor,
     occurrences: Occurrences,
+    covers: Covers,
     retry: RetryState,
     /// Set with `--rate-per-key`.
     pacer: Option<Box<Pacer>>,
@@ -104,6 +105,7 @@ impl Delivery {
             cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, filter, restored),
             floor,
             occurrences: Occurrences::default(),
+            covers: Covers::default(),
             retry: RetryState::new(options, random.fork()),
             pacer: None,
             recorder: Recorder::new(random),
@@ -171,6 +173,11 @@ impl Delivery {
             Event::Acknowledged { call, count } => {
                 self.account.add_reply(&self.calls, call, Reply::First(count));
                 self.replies(call).acknowledge(call, count);
+            }
+            Event::Succeeded { call, count, stored_to } => {
+                if let Some(call) = self.calls.find(call) {
+                    self.covers.on_success(call, count, ordinal(stored_to));
+                }
             }
             Event::Kept { call, count } => self.replies(call).keep(call, count),
             Event::Late(call) => self.replies(call).note_late(call),
@@ -553,6 +560,7 @@ impl Delivery {
             + self.lanes.index().topics().bytes()
             + self.lanes.unsorted().map_or(0, |unsorted| unsorted.bytes())
             + self.occurrences.bytes()
+            + self.covers.bytes()
             + self.pacer.as_ref().map_or(0, |pacer| pacer.bytes())
             + self.redrives.as_ref().map_or(0, |redrives| redrives.bytes())
     }
@@ -648,6 +656,7 @@ impl Delivery {
             retry: &mut self.retry,
             redrives: self.redrives.as_deref_mut(),
             occurrences: &mut self.occurrences,
+            covers: &self.covers,
             reload_depth: &mut self.reload_depth,
             policy: &self.policy,
             record: self.recorder.record(),
@@ -686,6 +695,11 @@ impl Delivery {
         if let Some(first) = request.slices.first().map(|slice| slice.first) {
             self.hold.on_send(&mut self.calls, &mut request, first);
         }
+        if (request.has_unique || self.covers.bytes() > 0)
+            && let Some(call) = self.calls.find(request.call)
+        {
+            self.covers.on_call(call, &request, self.lanes.rules(), self.allowance / 4);
+        }
         if let Some(pacer) = &mut self.pacer
             && let Some(call) = self.calls.get_mut(request.call)
             && let Some(group) = call.groups.first().filter(|group| group.is_key())
@@ -696,6 +710,8 @@ impl Delivery {
     }
 
     fn continue_claim(&mut self, can_read: bool) -> Option<Action> {
+        // A job has run outside the calls that the covers have followed.
+        self.covers = Covers::default();
         let scope = Scope {
             hold: &mut self.hold,
             lanes: &mut self.lanes,
@@ -862,6 +878,7 @@ impl Delivery {
         if let Some(record) = self.recorder.record_mut() {
             record::refresh(record, &self.lanes, self.cursor.mark(), wall_ms);
         }
+        self.covers.forget_passed(self.floor.mark().after);
         if self.lanes.release_if_empty() {
             self.bodies = Bodies::default();
             self.occurrences = Occurrences::default();

@@ -91,12 +91,14 @@ pub enum Wanted {
     Topics(Vec<TopicId>),
 }
 
-/// Why a task's policy has finished a job without running it.
+/// Why a job was finished without running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stale {
     Expired,
     /// A later occurrence of its schedule is waiting.
     Missed,
+    /// It is unique, and an equal job has done its work.
+    Duplicate,
 }
 
 /// Whether outages are judged for each task. They are not if any job that waits could hold up its whole partition.

@@ -38,12 +38,14 @@ macro_rules! client_calls {
             ListSchedules(a: ListSchedulesArgs) -> named_puts.list_schedules [routed, filtered] => AnyGrant(&a.queue_name);
             // A search by key reveals keys, so it needs a grant that shows them.
             SelectDelayed(a: SelectDelayedArgs) -> delayed_jobs.list [filtered]
-                => if a.selector.key.is_some() { ProduceOrConsume(&a.queue_name) } else { AnyGrant(&a.queue_name) };
+                => if a.selector.key.is_some() { DelayedKeys(&a.queue_name) } else { AnyGrant(&a.queue_name) };
             SelectJobs(a: SelectJobsArgs) -> jobs.select [filtered]
-                => Queue(if a.selector.key.is_some() { Consume } else { Monitor }, &a.queue_name);
+                => if a.selector.key.is_some() { JobKeys(&a.queue_name) } else { Queue(Monitor, &a.queue_name) };
             GetJobStatus(a: GetJobStatusArgs) -> job_statuses.get [routed, filtered] => AnyGrant(&a.queue_name);
+            AwaitJob(a: AwaitJobArgs) [filtered] => AnyGrant(&a.queue_name);
+            CountJobs(a: CountJobsArgs) -> job_counts.count => Queue(Monitor, &a.queue_name);
             ListJobsByState(a: ListJobsByStateArgs) -> job_list.page [filtered]
-                => Queue(if a.selector.key.is_some() { Consume } else { Monitor }, &a.queue_name);
+                => if a.selector.key.is_some() { JobKeys(&a.queue_name) } else { Queue(Monitor, &a.queue_name) };
             FindNamed(a: FindNamedArgs) -> named_puts.find
                 => if a.with_message { Queue(Consume, &a.queue_name) } else { ProduceOrConsume(&a.queue_name) };
             CompareSchedule(a: CompareScheduleArgs) -> named_puts.compare_schedule => ProduceOrConsume(&a.queue_name);
@@ -119,15 +121,15 @@ macro_rules! client_calls {
                 => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("{}{}", details::subscriber_changes(&a.changes), dry_run(a.dry_run));
             PauseSubscriber(a: PauseSubscriberArgs) -> subscriptions.pause
-                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+                => Subscriber(Operate, &a.queue_name, &a.subscriber), audit "";
             ResumeSubscriber(a: ResumeSubscriberArgs) -> resumes.resume
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
             UnpauseSubscriber(a: UnpauseSubscriberArgs) -> subscriptions.unpause
-                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+                => Subscriber(Operate, &a.queue_name, &a.subscriber), audit "";
             PauseTopics(a: PauseTopicsArgs) -> subscriptions.pause_topics
-                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit details::topic_list(&a.topics);
+                => Subscriber(Operate, &a.queue_name, &a.subscriber), audit details::topic_list(&a.topics);
             UnpauseTopics(a: UnpauseTopicsArgs) -> subscriptions.unpause_topics
-                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit details::topic_list(&a.topics);
+                => Subscriber(Operate, &a.queue_name, &a.subscriber), audit details::topic_list(&a.topics);
             EndWaits(a: EndWaitsArgs) -> resumes.end_waits => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
             ResumeKey(a: ResumeKeyArgs) -> selected_jobs.resume_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("key {}", shown(&a.key));
@@ -150,13 +152,13 @@ macro_rules! client_calls {
             ResumeJobs(a: ResumeJobsArgs) -> selected_jobs.resume => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit details::selector(&a.selector)
                 => named if a.selector.topic.is_some() { rpc::ResumeJobs::NAME } else { rpc::ResumeKey::NAME };
-            RetryJob(a: RetryJobArgs) -> job_changes.retry
-                => Subscriber(Admin, &a.queue_name, or_tasks(&a.subscriber)), audit shown(&a.job_id);
+            RetryJob(a: RetryJobArgs) -> job_changes.retry [filtered]
+                => Subscriber(Operate, &a.queue_name, or_tasks(&a.subscriber)), audit shown(&a.job_id);
             CancelJobs(a: CancelJobsArgs) -> selection_changes.cancel
-                => Subscriber(Admin, &a.queue_name, or_tasks(&a.subscriber)),
+                => Subscriber(Operate, &a.queue_name, or_tasks(&a.subscriber)),
                 audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run));
             RetryJobs(a: RetryJobsArgs) -> selection_changes.retry
-                => Subscriber(Admin, &a.queue_name, or_tasks(&a.subscriber)),
+                => Subscriber(Operate, &a.queue_name, or_tasks(&a.subscriber)),
                 audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run));
             InterruptMessage(a: InterruptMessageArgs) -> job_commands.interrupt [routed]
                 => Subscriber(Admin, &a.queue_name, &a.subscriber),

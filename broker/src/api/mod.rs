@@ -12,7 +12,7 @@
 //! | `consume/` | `Reader`, `Poller`, `Scanners`, `Browser` | Fetching, scanning and searching |
 //! | `members/` | `Attachments`, `Registrations` | Consumers that attach or register |
 //! | `admin/` | `QueueAdmin`, `SubscriptionAdmin`, `Seeks`, `MessageAdmin`, `Attempts`, `ClusterAdmin` | The operator's commands |
-//! | `jobs/` | `JobChanges`, `SelectionChanges`, `JobList` | `cancel`, `retry` and the list of jobs by state |
+//! | `jobs/` | `JobChanges`, `SelectionChanges`, `JobList`, `JobCounts`, `JobWaits` | Cancelling, retrying, listing, counting and awaiting jobs |
 //! | `subscribers/` | `SubscriberRecords`, `Positions` | The stored state that both consumers and commands change |
 //! | `status/` | `Status`, `Figures` | Reports on one broker with its problems, and their merging |
 //! | `notify/` | `Notifier`, `Recorder`, `Sender` | Recording the outages of subscribers, and putting the events of `--notify` |
@@ -72,7 +72,7 @@ use self::consume::poll::Poller;
 use self::consume::reader::Reader;
 use self::consume::scanners::Scanners;
 pub use self::context::{BrokerIdentity, Context};
-use self::jobs::{JobChanges, JobList, SelectionChanges};
+use self::jobs::{JobChanges, JobCounts, JobList, JobWaits, SelectionChanges};
 pub use self::known_outboxes::KnownOutboxes;
 use self::members::attach::{AttachContext, Attachments};
 use self::members::enrollment::Enrollment;
@@ -132,6 +132,8 @@ pub struct Api {
     job_changes: JobChanges,
     selection_changes: SelectionChanges,
     job_list: JobList,
+    job_counts: JobCounts,
+    job_waits: JobWaits,
     delayed_jobs: Arc<DelayedJobs>,
     registrations: Arc<Registrations>,
     attachments: Attachments,
@@ -181,9 +183,15 @@ impl Api {
         let letters = context.dead_letters.clone();
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
         let delayed_explainer = Arc::new(DelayedExplainer::new(broker(), records(), Arc::clone(&messages)));
-        let subscriptions =
-            Arc::new(SubscriptionAdmin::new(broker(), records(), endpoints, Arc::clone(&positions), Arc::clone(&registrations)));
         let browser = Arc::new(Browser::new(broker(), Arc::clone(replies)));
+        let subscriptions = Arc::new(SubscriptionAdmin::new(
+            broker(),
+            records(),
+            endpoints,
+            Arc::clone(&positions),
+            Arc::clone(&registrations),
+            Arc::clone(&browser),
+        ));
         let job_statuses = Arc::new(JobStatuses::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)));
         let selected_jobs = Arc::new(SelectedJobs::new(broker(), records(), Arc::clone(&delayed_jobs)));
         let queues = Arc::new(QueueAdmin::new(broker(), Arc::clone(&leftovers), Arc::clone(&delayed)));
@@ -209,11 +217,12 @@ impl Api {
             alter,
             leftovers,
             resumes: Resumes::new(broker(), records(), Arc::clone(&subscriptions)),
-            subscriptions,
             attempts: Attempts::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)),
             test_events: TestEvents::new(broker(), records()),
             jobs: JobLists::new(broker(), records()),
-            job_changes: JobChanges::new(broker(), records(), Arc::clone(&job_statuses)),
+            job_changes: JobChanges::new(broker(), records(), Arc::clone(&job_statuses), Arc::clone(&subscriptions)),
+            job_counts: JobCounts::new(broker(), records(), Arc::clone(&subscriptions)),
+            job_waits: JobWaits::new(broker(), Arc::clone(&job_statuses), Arc::clone(replies)),
             named_puts: NamedPuts::new(broker(), Arc::clone(&delayed), Arc::clone(&job_statuses)),
             job_statuses,
             delayed_explainer,
@@ -226,7 +235,14 @@ impl Api {
             status: Status::new(broker()),
             seeks: Seeks::new(broker(), records()),
             job_commands: JobCommands::new(broker(), records()),
-            selection_changes: SelectionChanges::new(broker(), records(), Arc::clone(&selected_jobs), Arc::clone(&delayed_jobs)),
+            selection_changes: SelectionChanges::new(
+                broker(),
+                records(),
+                Arc::clone(&selected_jobs),
+                Arc::clone(&delayed_jobs),
+                Arc::clone(&subscriptions),
+            ),
+            subscriptions,
             selected_jobs,
             delayed_jobs,
             attachments: Attachments::new(attach, enrollment),
@@ -331,6 +347,14 @@ impl Api {
 
     pub fn selection_changes(&self) -> &SelectionChanges {
         &self.selection_changes
+    }
+
+    pub fn job_counts(&self) -> &JobCounts {
+        &self.job_counts
+    }
+
+    pub fn job_waits(&self) -> &JobWaits {
+        &self.job_waits
     }
 
     pub fn job_list(&self) -> &JobList {

@@ -85,14 +85,25 @@ impl PendingLetters {
         for (origin @ (partition, _), letter) in self.iter_from(MessageId::MIN) {
             let load = loads.entry((partition, letter.topic)).or_insert_with(|| {
                 let topic = names.get(&letter.topic).and_then(|count| count.topic.clone());
-                RetryLoad { partition, topic_id: letter.topic, topic, due: 0, running: 0, waiting: 0, due_since: None }
+                RetryLoad {
+                    partition,
+                    topic_id: letter.topic,
+                    topic,
+                    due: 0,
+                    running: 0,
+                    waiting: 0,
+                    retrying: 0,
+                    due_since: None,
+                }
             });
             if self.running.contains(&origin) || letter.mark.is_cancelled() {
                 load.running += 1;
             } else if letter.mark.due_ms > now_ms {
                 load.waiting += 1;
+                load.retrying += 1;
             } else {
                 load.due += 1;
+                load.retrying += u64::from(letter.mark.attempts > 0);
                 let due = Moment(letter.mark.due_ms.max(letter.id.timestamp).min(now_ms));
                 load.due_since = load.due_since.into_iter().chain([due]).min();
             }

@@ -242,7 +242,12 @@ fn text(facts: &Facts, verdict: &Verdict, content: Content) -> String {
         Verdict::PassedOver { at, by: Mover::Task(Stale::Missed) } => {
             format!("skipped at {at}: a later occurrence of its schedule was waiting")
         }
-        Verdict::PassedOver { at, by: Mover::Task(_) } => format!("skipped at {at}: it was older than its task's expires"),
+        Verdict::PassedOver { at, by: Mover::Task(Stale::Duplicate) } => {
+            format!("skipped at {at}: an equal unique job began after it was stored, and succeeded")
+        }
+        Verdict::PassedOver { at, by: Mover::Task(Stale::Expired) } => {
+            format!("skipped at {at}: it was older than its task's expires")
+        }
         Verdict::PassedOver { at, by: Mover::Interruption } => {
             format!("skipped by a seek at {at}, during a call that may have run it")
         }

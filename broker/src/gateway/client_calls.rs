@@ -41,6 +41,12 @@ pub(super) fn dispatch(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call
             move |args| async move { caller.run(args, |context, args| api.reader().fetch(context, args, &interrupt)).await };
         return codec::messages::<rpc::Fetch, _, _>(call, handler, |protocol, found| found.encode(protocol));
     }
+    if is::<rpc::AwaitJob>(method) {
+        let hurry = call.hurry.clone();
+        let handler =
+            move |args| async move { caller.run(args, |context, args| api.job_waits().wait(context, args, &hurry)).await };
+        return codec::handle::<rpc::AwaitJob, _>(call, handler);
+    }
     if is::<rpc::MessageScannerGet>(method) {
         let handler = move |args| async move { caller.run(args, |context, args| api.scanners().next(context, args)).await };
         return codec::messages::<rpc::MessageScannerGet, _, _>(call, handler, |p, s| stored::scanner_get_result(p, s.first()));

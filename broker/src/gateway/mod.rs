@@ -68,7 +68,7 @@ impl Service for ThriftGateway {
     fn overlaps(&self, method: &[u8]) -> bool {
         let (_, method) = split_origin(method);
         is_put(method)
-            || is::<rpc::Fetch>(method)
+            || is_long_poll(method)
             || is::<rpc::ReorderReplies>(method)
             || is::<rpc::Commit>(method)
             || is::<rpc::CommitFetched>(method)
@@ -80,7 +80,7 @@ impl Service for ThriftGateway {
     }
 
     fn waits(&self, method: &[u8]) -> bool {
-        is::<rpc::Fetch>(split_origin(method).1) || is::<rpc::Attach>(method)
+        is_long_poll(split_origin(method).1) || is::<rpc::Attach>(method)
     }
 
     fn open(self: Arc<Self>, session: &Session) -> Option<Arc<dyn Service>> {
@@ -95,6 +95,10 @@ impl Service for ThriftGateway {
 
 fn split_origin(method: &[u8]) -> (Origin, &[u8]) {
     method.strip_prefix(b"owner:").map_or((Origin::Client, method), |method| (Origin::Broker, method))
+}
+
+fn is_long_poll(method: &[u8]) -> bool {
+    is::<rpc::Fetch>(method) || is::<rpc::AwaitJob>(method)
 }
 
 fn is_put(method: &[u8]) -> bool {

@@ -108,7 +108,7 @@ impl ReplyBudget {
     pub fn poll(&self, tenant: Tenant) -> Result<Reservation, Refusal> {
         self.polls.try_fit(tenant, cost::POLL).map_err(|_| {
             let limit = format!("one client may have {}, or fewer while others wait too", self.polls.share() / cost::POLL);
-            Limit::Polls.busy(tenant.peer, format!("too many fetches are waiting: {limit}; retry, or raise --memory-limit"))
+            Limit::Polls.busy(tenant.peer, format!("too many long polls are waiting: {limit}; retry, or raise --memory-limit"))
         })
     }
 

@@ -126,6 +126,8 @@ pub struct RetryLoad {
     pub due: u64,
     pub running: u64,
     pub waiting: u64,
+    /// How many of the due and waiting ones have failed or were deferred since the command.
+    pub retrying: u64,
     /// When the first of the `due` ones became due.
     pub due_since: Option<Moment>,
 }

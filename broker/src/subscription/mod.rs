@@ -89,8 +89,8 @@ pub use parts::{BrokerParts, QueueParts};
 pub use records::{Janitor, RecordTable};
 pub use repair::clear_damaged_records;
 pub use report::{
-    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FoundJobs, InFlightCall, Job, Jobs, LogEntry, Mover,
-    Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
+    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FoundJobs, InFlightCall, Job, JobWatch, Jobs, LogEntry,
+    Mover, Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
 };
 pub use report::{
     AttemptCursor, Journal, MAX_TASK_ROWS, StandingDoubt, StoredPast, SubscriberId, TaskRow, Trace, Traces, keep_newest,

@@ -1845,6 +1845,144 @@ impl Default for TJobChange {
 }
 
 //
+// TJobCounts
+//
+
+/// How many jobs are in each state of TJobStatus.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TJobCounts {
+  /// Delayed jobs, without schedules. Absent for a single task, because they are not counted by task.
+  pub scheduled: Option<i64>,
+  pub queued: Option<i64>,
+  pub running: Option<i64>,
+  pub retrying: Option<i64>,
+  pub dead: Option<i64>,
+  /// The subscriber is paused, or the task that was asked for.
+  pub is_paused: Option<bool>,
+}
+
+impl TJobCounts {
+  pub fn new<F1, F2, F3, F4, F5, F6>(scheduled: F1, queued: F2, running: F3, retrying: F4, dead: F5, is_paused: F6) -> TJobCounts where F1: Into<Option<i64>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<i64>>, F5: Into<Option<i64>>, F6: Into<Option<bool>> {
+    TJobCounts {
+      scheduled: scheduled.into(),
+      queued: queued.into(),
+      running: running.into(),
+      retrying: retrying.into(),
+      dead: dead.into(),
+      is_paused: is_paused.into(),
+    }
+  }
+}
+
+impl TSerializable for TJobCounts {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TJobCounts> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = None;
+    let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<i64> = Some(0);
+    let mut f_4: Option<i64> = Some(0);
+    let mut f_5: Option<i64> = Some(0);
+    let mut f_6: Option<bool> = Some(false);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i64()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_bool()?;
+          f_6 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TJobCounts {
+      scheduled: f_1,
+      queued: f_2,
+      running: f_3,
+      retrying: f_4,
+      dead: f_5,
+      is_paused: f_6,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TJobCounts");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.scheduled {
+      o_prot.write_field_begin(&TFieldIdentifier::new("scheduled", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.queued {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queued", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.running {
+      o_prot.write_field_begin(&TFieldIdentifier::new("running", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.retrying {
+      o_prot.write_field_begin(&TFieldIdentifier::new("retrying", TType::I64, 4))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.dead {
+      o_prot.write_field_begin(&TFieldIdentifier::new("dead", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.is_paused {
+      o_prot.write_field_begin(&TFieldIdentifier::new("isPaused", TType::Bool, 6))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TJobCounts {
+  fn default() -> Self {
+    TJobCounts{
+      scheduled: Some(0),
+      queued: Some(0),
+      running: Some(0),
+      retrying: Some(0),
+      dead: Some(0),
+      is_paused: Some(false),
+    }
+  }
+}
+
+//
 // TDelayedPut
 //
 
@@ -9407,15 +9545,18 @@ pub struct TWorkload {
   pub waiting: Option<i64>,
   /// How long the oldest ready message has been due.
   pub ready_seconds: Option<OrderedFloat<f64>>,
+  /// How many of the ready and waiting ones have failed or were deferred.
+  pub retrying: Option<i64>,
 }
 
 impl TWorkload {
-  pub fn new<F1, F2, F3, F4>(ready: F1, running: F2, waiting: F3, ready_seconds: F4) -> TWorkload where F1: Into<Option<i64>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<OrderedFloat<f64>>> {
+  pub fn new<F1, F2, F3, F4, F5>(ready: F1, running: F2, waiting: F3, ready_seconds: F4, retrying: F5) -> TWorkload where F1: Into<Option<i64>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<OrderedFloat<f64>>>, F5: Into<Option<i64>> {
     TWorkload {
       ready: ready.into(),
       running: running.into(),
       waiting: waiting.into(),
       ready_seconds: ready_seconds.into(),
+      retrying: retrying.into(),
     }
   }
 }
@@ -9427,6 +9568,7 @@ impl TSerializable for TWorkload {
     let mut f_2: Option<i64> = Some(0);
     let mut f_3: Option<i64> = Some(0);
     let mut f_4: Option<OrderedFloat<f64>> = Some(OrderedFloat::from(0.0));
+    let mut f_5: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -9450,6 +9592,10 @@ impl TSerializable for TWorkload {
           let val = OrderedFloat::from(i_prot.read_double()?);
           f_4 = Some(val);
         },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -9462,6 +9608,7 @@ impl TSerializable for TWorkload {
       running: f_2,
       waiting: f_3,
       ready_seconds: f_4,
+      retrying: f_5,
     };
     Ok(ret)
   }
@@ -9488,6 +9635,11 @@ impl TSerializable for TWorkload {
       o_prot.write_double(fld_var.into())?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.retrying {
+      o_prot.write_field_begin(&TFieldIdentifier::new("retrying", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -9500,6 +9652,7 @@ impl Default for TWorkload {
       running: Some(0),
       waiting: Some(0),
       ready_seconds: Some(OrderedFloat::from(0.0)),
+      retrying: Some(0),
     }
   }
 }
@@ -9534,10 +9687,12 @@ pub struct TTaskStatus {
   pub workload: Option<TWorkload>,
   /// Jobs that the task's expires or missed policy has skipped.
   pub skipped: Option<i64>,
+  /// Unique jobs that were skipped, because an equal one had done their work.
+  pub duplicates: Option<i64>,
 }
 
 impl TTaskStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14>(topic: F1, finished: F2, failed: F3, dead: F4, run_micros: F5, recent_finished: F6, recent_failed: F7, last_error: F8, last_error_time: F9, last_error_partition: F10, last_error_i_d: F11, dead_letters: F12, workload: F13, skipped: F14) -> TTaskStatus where F1: Into<Option<Vec<u8>>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<i64>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<i16>>, F11: Into<Option<String>>, F12: Into<Option<i64>>, F13: Into<Option<TWorkload>>, F14: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15>(topic: F1, finished: F2, failed: F3, dead: F4, run_micros: F5, recent_finished: F6, recent_failed: F7, last_error: F8, last_error_time: F9, last_error_partition: F10, last_error_i_d: F11, dead_letters: F12, workload: F13, skipped: F14, duplicates: F15) -> TTaskStatus where F1: Into<Option<Vec<u8>>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<i64>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<i16>>, F11: Into<Option<String>>, F12: Into<Option<i64>>, F13: Into<Option<TWorkload>>, F14: Into<Option<i64>>, F15: Into<Option<i64>> {
     TTaskStatus {
       topic: topic.into(),
       finished: finished.into(),
@@ -9553,6 +9708,7 @@ impl TTaskStatus {
       dead_letters: dead_letters.into(),
       workload: workload.into(),
       skipped: skipped.into(),
+      duplicates: duplicates.into(),
     }
   }
 }
@@ -9574,6 +9730,7 @@ impl TSerializable for TTaskStatus {
     let mut f_12: Option<i64> = None;
     let mut f_13: Option<TWorkload> = None;
     let mut f_14: Option<i64> = None;
+    let mut f_15: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -9637,6 +9794,10 @@ impl TSerializable for TTaskStatus {
           let val = i_prot.read_i64()?;
           f_14 = Some(val);
         },
+        15 => {
+          let val = i_prot.read_i64()?;
+          f_15 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -9659,6 +9820,7 @@ impl TSerializable for TTaskStatus {
       dead_letters: f_12,
       workload: f_13,
       skipped: f_14,
+      duplicates: f_15,
     };
     Ok(ret)
   }
@@ -9735,6 +9897,11 @@ impl TSerializable for TTaskStatus {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.duplicates {
+      o_prot.write_field_begin(&TFieldIdentifier::new("duplicates", TType::I64, 15))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -9757,6 +9924,7 @@ impl Default for TTaskStatus {
       dead_letters: Some(0),
       workload: None,
       skipped: Some(0),
+      duplicates: Some(0),
     }
   }
 }
@@ -13899,8 +14067,14 @@ pub trait THQueueServiceSyncClient {
   fn get_job_status(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus>;
   /// Cancels an unfinished job, and interrupts it if it is running. An empty subscriber means tasks. If it is applied, the job is skipped with
   /// the reason cancelled, and is not pushed again. A repeated call is applied too, so the call can be repeated after any retryable error.
-  /// A scheduled job needs the grant produce, a due one consume for the subscriber, and a dead one that is being retried admin.
+  /// It needs the grant operate. For a scheduled job, produce is enough, and for a due one, consume for the subscriber.
   fn cancel_job(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange>;
+  /// Like getJobStatus, but waits up to waitMs, and at most 20 s, while the job is scheduled, queued, running or retrying. It returns early
+  /// if a later call on its connection would have to wait for it. An empty subscriber means tasks.
+  fn await_job(&mut self, queue_name: Text, job_i_d: String, subscriber: Text, wait_ms: i32) -> thrift::Result<TJobStatus>;
+  /// Counts the jobs of one task, or of all if `task` is empty, from the figures of subscriberStatus. An empty subscriber means tasks.
+  /// While a partition is offline, the error is retryable.
+  fn count_jobs(&mut self, queue_name: Text, subscriber: Text, task: Vec<u8>) -> thrift::Result<TJobCounts>;
 }
 
 pub trait THQueueServiceSyncClientMarker {}
@@ -14926,6 +15100,60 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn await_job(&mut self, queue_name: Text, job_i_d: String, subscriber: Text, wait_ms: i32) -> thrift::Result<TJobStatus> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("awaitJob", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceAwaitJobArgs { queue_name, job_i_d, subscriber, wait_ms };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("awaitJob", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceAwaitJobResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn count_jobs(&mut self, queue_name: Text, subscriber: Text, task: Vec<u8>) -> thrift::Result<TJobCounts> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("countJobs", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceCountJobsArgs { queue_name, subscriber, task };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("countJobs", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceCountJobsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -15026,8 +15254,14 @@ pub trait HQueueServiceSyncHandler {
   fn handle_get_job_status(&self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus>;
   /// Cancels an unfinished job, and interrupts it if it is running. An empty subscriber means tasks. If it is applied, the job is skipped with
   /// the reason cancelled, and is not pushed again. A repeated call is applied too, so the call can be repeated after any retryable error.
-  /// A scheduled job needs the grant produce, a due one consume for the subscriber, and a dead one that is being retried admin.
+  /// It needs the grant operate. For a scheduled job, produce is enough, and for a due one, consume for the subscriber.
   fn handle_cancel_job(&self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobChange>;
+  /// Like getJobStatus, but waits up to waitMs, and at most 20 s, while the job is scheduled, queued, running or retrying. It returns early
+  /// if a later call on its connection would have to wait for it. An empty subscriber means tasks.
+  fn handle_await_job(&self, queue_name: Text, job_i_d: String, subscriber: Text, wait_ms: i32) -> thrift::Result<TJobStatus>;
+  /// Counts the jobs of one task, or of all if `task` is empty, from the figures of subscriberStatus. An empty subscriber means tasks.
+  /// While a partition is offline, the error is retryable.
+  fn handle_count_jobs(&self, queue_name: Text, subscriber: Text, task: Vec<u8>) -> thrift::Result<TJobCounts>;
 }
 
 pub struct HQueueServiceSyncProcessor<H: HQueueServiceSyncHandler> {
@@ -15150,6 +15384,12 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_cancel_job(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_cancel_job(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_await_job(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_await_job(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_count_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_count_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -17376,6 +17616,126 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_await_job<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceAwaitJobArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_await_job(args.queue_name, args.job_i_d, args.subscriber, args.wait_ms) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("awaitJob", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceAwaitJobResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceAwaitJobResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("awaitJob", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("awaitJob", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("awaitJob", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("awaitJob", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_count_jobs<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceCountJobsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_count_jobs(args.queue_name, args.subscriber, args.task) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("countJobs", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceCountJobsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceCountJobsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("countJobs", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("countJobs", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("countJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("countJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> {
@@ -17492,6 +17852,12 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "cancelJob" => {
         self.process_cancel_job(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "awaitJob" => {
+        self.process_await_job(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "countJobs" => {
+        self.process_count_jobs(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -22529,6 +22895,311 @@ impl HQueueServiceCancelJobResult {
   }
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceCancelJobResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceAwaitJobArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceAwaitJobArgs {
+  queue_name: Text,
+  job_i_d: String,
+  subscriber: Text,
+  wait_ms: i32,
+}
+
+impl HQueueServiceAwaitJobArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAwaitJobArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<Text> = None;
+    let mut f_4: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceAwaitJobArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceAwaitJobArgs.job_i_d", &f_2)?;
+    verify_required_field_exists("HQueueServiceAwaitJobArgs.subscriber", &f_3)?;
+    verify_required_field_exists("HQueueServiceAwaitJobArgs.wait_ms", &f_4)?;
+    let ret = HQueueServiceAwaitJobArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      job_i_d: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      wait_ms: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("awaitJob_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("jobID", TType::String, 2))?;
+    o_prot.write_string(&self.job_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 3))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("waitMs", TType::I32, 4))?;
+    o_prot.write_i32(self.wait_ms)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceAwaitJobResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceAwaitJobResult {
+  result_value: Option<TJobStatus>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceAwaitJobResult {
+  fn ok_or(self) -> thrift::Result<TJobStatus> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceAwaitJob"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAwaitJobResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TJobStatus> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TJobStatus::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceAwaitJobResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceAwaitJobResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceCountJobsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCountJobsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  task: Vec<u8>,
+}
+
+impl HQueueServiceCountJobsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCountJobsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<Vec<u8>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceCountJobsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceCountJobsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueServiceCountJobsArgs.task", &f_3)?;
+    let ret = HQueueServiceCountJobsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      task: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("countJobs_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("task", TType::String, 3))?;
+    o_prot.write_bytes(&self.task)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceCountJobsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCountJobsResult {
+  result_value: Option<TJobCounts>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceCountJobsResult {
+  fn ok_or(self) -> thrift::Result<TJobCounts> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceCountJobs"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCountJobsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TJobCounts> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TJobCounts::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceCountJobsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceCountJobsResult");
     o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.result_value {
       o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;

@@ -40,6 +40,8 @@ methods! {
     CompareSchedule = "compareSchedule" CompareScheduleArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>, 4: cron: String, 5: time_zone: String, 6: every_ms: i64) -> String;
     GetJobStatus = "getJobStatus" GetJobStatusArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobStatus;
     CancelJob = "cancelJob" CancelJobArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobChange;
+    AwaitJob = "awaitJob" AwaitJobArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>, 4: wait_ms: i32) -> TJobStatus;
+    CountJobs = "countJobs" CountJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: task: Vec<u8>) -> TJobCounts;
     CreateQueue = "createQueue" CreateQueueArgs(1: spec: TQueueSpec) -> Vec<String>;
     DeclareQueue = "declareQueue" DeclareQueueArgs(1: spec: TQueueSpec) -> Vec<String>;
     ListQueues = "listQueues" ListQueuesArgs() -> Vec<TQueueDescription>;

@@ -12,6 +12,7 @@ structs! {
     TPublishOutcome,
     TJobStatus,
     TJobChange,
+    TJobCounts,
     TDelayedPut,
     TRegistration,
     TRegistered,

@@ -52,6 +52,7 @@ samples! {
     TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10, b"mail".to_vec(), None);
     TJobStatus = TJobStatus { attempts: Some(2), ..Default::default() };
     TJobChange = TJobChange::new(true, TJobStatus::sample());
+    TJobCounts = TJobCounts::new(None, 1, 2, 3, 4, true);
     TChangedJobs = TChangedJobs::new(3, true, "h".to_owned(), 1, 2, 4, 5);
     TListedJob = TListedJob::new(TJobStatus::sample(), b"mail".to_vec(), Vec::new(), vec![0, 255], 7);
     TJobPage = TJobPage::new(vec![TListedJob::sample()], "h".to_owned(), vec!["down".to_owned()]);
@@ -210,6 +211,9 @@ same_bytes! {
     GetJobStatus get_job_status handle_get_job_status
         GetJobStatusArgs(queue_name: Text, job_id: String, subscriber: Text) -> TJobStatus;
     CancelJob cancel_job handle_cancel_job CancelJobArgs(queue_name: Text, job_id: String, subscriber: Text) -> TJobChange;
+    AwaitJob await_job handle_await_job
+        AwaitJobArgs(queue_name: Text, job_id: String, subscriber: Text, wait_ms: i32) -> TJobStatus;
+    CountJobs count_jobs handle_count_jobs CountJobsArgs(queue_name: Text, subscriber: Text, task: Text) -> TJobCounts;
     CommitFetched commit_fetched handle_commit_fetched
         CommitFetchedArgs(queue_name: Text, subscriber: Text, partition: i16, next_id: TMessageID, committed_id: TMessageID) -> bool;
     PublishMany publish_many handle_publish_many

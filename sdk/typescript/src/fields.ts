@@ -84,6 +84,14 @@ export const JOB_STATUS_SUBSCRIBER = 10;
 export const JOB_CHANGE_APPLIED = 1;
 export const JOB_CHANGE_STATUS = 2;
 
+// TJobCounts
+export const JOB_COUNTS_SCHEDULED = 1;
+export const JOB_COUNTS_QUEUED = 2;
+export const JOB_COUNTS_RUNNING = 3;
+export const JOB_COUNTS_RETRYING = 4;
+export const JOB_COUNTS_DEAD = 5;
+export const JOB_COUNTS_IS_PAUSED = 6;
+
 // TDelayedPut
 export const DELAYED_PUT_HANDLE = 1;
 export const DELAYED_PUT_PARTITION_ID = 2;
@@ -499,6 +507,7 @@ export const WORKLOAD_READY = 1;
 export const WORKLOAD_RUNNING = 2;
 export const WORKLOAD_WAITING = 3;
 export const WORKLOAD_READY_SECONDS = 4;
+export const WORKLOAD_RETRYING = 5;
 
 // TTaskStatus
 export const TASK_STATUS_TOPIC = 1;
@@ -515,6 +524,7 @@ export const TASK_STATUS_LAST_ERROR_ID = 11;
 export const TASK_STATUS_DEAD_LETTERS = 12;
 export const TASK_STATUS_WORKLOAD = 13;
 export const TASK_STATUS_SKIPPED = 14;
+export const TASK_STATUS_DUPLICATES = 15;
 
 // TWorkerStatus
 export const WORKER_STATUS_NAME = 1;
@@ -852,6 +862,17 @@ export const GET_JOB_STATUS_ARGS_SUBSCRIBER = 3;
 export const CANCEL_JOB_ARGS_QUEUE_NAME = 1;
 export const CANCEL_JOB_ARGS_JOB_ID = 2;
 export const CANCEL_JOB_ARGS_SUBSCRIBER = 3;
+
+// The arguments of awaitJob
+export const AWAIT_JOB_ARGS_QUEUE_NAME = 1;
+export const AWAIT_JOB_ARGS_JOB_ID = 2;
+export const AWAIT_JOB_ARGS_SUBSCRIBER = 3;
+export const AWAIT_JOB_ARGS_WAIT_MS = 4;
+
+// The arguments of countJobs
+export const COUNT_JOBS_ARGS_QUEUE_NAME = 1;
+export const COUNT_JOBS_ARGS_SUBSCRIBER = 2;
+export const COUNT_JOBS_ARGS_TASK = 3;
 
 // The arguments of createQueue
 export const CREATE_QUEUE_ARGS_SPEC = 1;

@@ -21,6 +21,8 @@ pub struct TaskReport {
     pub dead: i64,
     /// Jobs that the task's `expires` or `missed` has skipped.
     pub skipped: i64,
+    /// Unique jobs that were skipped, because an equal one had done their work.
+    pub duplicates: i64,
     /// `None` if the jobs could not all be counted, as when a partition is offline.
     pub workload: Option<TaskWorkload>,
     /// The time that all attempts ran.
@@ -76,6 +78,7 @@ impl TaskReport {
             failed: task.failed.unwrap_or_default(),
             dead: task.dead.unwrap_or_default(),
             skipped: task.skipped.unwrap_or_default(),
+            duplicates: task.duplicates.unwrap_or_default(),
             workload: task.workload.map(TaskWorkload::read),
             run_time: Duration::from_micros(task.run_micros.unwrap_or_default().unsigned_abs()),
             recent_finished: task.recent_finished.unwrap_or_default(),

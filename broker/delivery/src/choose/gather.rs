@@ -8,6 +8,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::screen::{Finding, Screen};
 use super::selector::Leader;
+use super::unique::{Covers, first_unique};
 use crate::call::{CallId, Capacity, Request};
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
@@ -32,6 +33,8 @@ pub struct CallLimits<'a> {
     pub is_fast: bool,
     pub pacer: Option<&'a Pacer>,
     pub recipient: Recipient<'a>,
+    /// `None` if unique jobs are sent like any others.
+    pub covers: Option<&'a Covers>,
 }
 
 /// A lane that is being added to a call.
@@ -148,6 +151,11 @@ pub fn gather(
                 _ => continue,
             };
         }
+        if let Some(unique) = limits.covers.and_then(|_| first_unique(member.lane, run, bodies)) {
+            request.has_unique = true;
+            member.limit = unique + 1;
+            run = run.below(member.limit);
+        }
         let Some(slice) = bodies.take(run.first, run.count, bytes) else { continue };
         // A message that exceeds the byte limit is sent alone.
         if slice.bytes.len() > bytes && !request.slices.is_empty() {
@@ -215,11 +223,13 @@ fn members<'a>(
         |lane: &Lane| !lane.is_isolated() && !is_charged_now(lane) && (lane.history() == History::Suspect) == is_suspect;
     // A backlog must not join the call of a quiet key, which would wait for all of it.
     let outweighs = |lane: &Lane| lane.class == Class::NEW && lane.has_backlog() && leader.lane.is_quiet();
+    // A duplicate is skipped only when its lane leads.
+    let may_be_skipped = |id: LaneId, lane: &Lane| limits.covers.is_some_and(|covers| covers.may_cover(id, lane));
     let others = if is_charged_now(leader.lane) { 0 } else { max_lanes.saturating_sub(1) };
     let mut chosen: SmallVec<[_; 1]> = smallvec![(leader.id, leader.lane)];
     for class in leader.company.iter().filter(|class| others > 0 && *class != Class::FAILED) {
         let later = lanes.filed_in(pool, class, leader.lane.order + 1).take(others + MAX_PASSED);
-        chosen.extend(later.filter(|(_, lane)| may_join(lane) && !outweighs(lane)).take(others));
+        chosen.extend(later.filter(|(id, lane)| may_join(lane) && !outweighs(lane) && !may_be_skipped(*id, lane)).take(others));
     }
     chosen.sort_unstable_by_key(|(_, lane)| lane.order);
     chosen.truncate(others + 1);
@@ -227,7 +237,7 @@ fn members<'a>(
         let shares = shares_of_group(leader.id, lanes, limits.capacity) as usize;
         let siblings = lanes.siblings(leader.id, leader.lane).filter(|(_, lane)| lane.is_side());
         let share = siblings.clone().take(shares.saturating_mul(messages as usize - 1)).count() / shares;
-        chosen.extend(siblings.take(share).filter(|(_, lane)| may_join(lane)));
+        chosen.extend(siblings.take(share).filter(|(id, lane)| may_join(lane) && !may_be_skipped(*id, lane)));
     }
     let member = |(id, lane): (LaneId, &'a Lane)| {
         let limit = match &lane.setback {

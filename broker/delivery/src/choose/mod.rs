@@ -10,6 +10,7 @@ mod room;
 mod screen;
 mod selector;
 mod step;
+mod unique;
 
 pub use gather::CallLimits;
 pub use label::{is_ahead_of_line, label_ready};
@@ -19,3 +20,4 @@ pub use ready::{is_ready, ready_topics, throttled_until};
 pub use room::Room;
 pub use selector::{Leader, Selector};
 pub use step::{Plan, Step};
+pub use unique::Covers;

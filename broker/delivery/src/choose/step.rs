@@ -52,8 +52,9 @@ impl Plan {
             return Some(Self::Wait(leader.id));
         }
         let mut policy = TaskPolicy::default();
-        if let Some(screen) = Screen::new(lanes, limits.recipient) {
-            let head = leader.lane.backlog.head();
+        let head = leader.lane.backlog.head();
+        let screen = Screen::new(lanes, limits.recipient);
+        if let Some(screen) = screen {
             let first = Run { count: 1, ..head };
             let alike = || screen.examine(head, bodies).map(|(_, count)| Run { count, ..head });
             policy = match screen.examine(first, bodies)?.0 {
@@ -68,6 +69,15 @@ impl Plan {
                     }
                 }
             };
+        }
+        if let Some(covers) = limits.covers.filter(|covers| covers.may_cover(leader.id, leader.lane))
+            && let Some((mut run, topic)) = covers.duplicates(leader.id, head, bodies, limits.recipient.replayed)
+        {
+            if let Some(screen) = screen {
+                // One of the later ones may be cancelled, and has to end as such.
+                run.count = screen.examine(run, bodies)?.1;
+            }
+            return Some(Self::Skip(leader.id, run, How::Stale(Stale::Duplicate, topic)));
         }
         let (request, call) = gather(id, leader, lanes, bodies, retry, limits, policy)?;
         Some(Self::Call { request, call, turn: leader.turn })

@@ -39,7 +39,7 @@ pub enum Kind {
     Parallel,
     /// A loose lane that has left a parallel one, and stays in its group.
     Detached,
-    /// The messages with one `hq-name`, in order. If they have a key, it is in the key's group.
+    /// The messages with one `hq-name` or `hq-unique`, in order. If they have a key, it is in the key's group.
     Named,
 }
 

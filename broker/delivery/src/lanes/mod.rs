@@ -56,7 +56,7 @@ pub use groups::{GroupEvent, Groups};
 pub use index::MISCOUNTS_FAILURES;
 pub use lane::{ENCODED_RUN_BYTES, GIVEN_UP, INLINE_RUNS, Kind, LANE_BYTES, Lane, LastTask, MIN_BACKLOG, Stored};
 pub use line::{NextTurn, requeue_group};
-pub use naming::{Group, LaneId, Naming};
+pub use naming::{Group, LaneId, LaneMap, Naming};
 pub use pacer::{Pacer, pace_new_keys};
 pub use patch::{PIECE_RUNS, Patch, end_of};
 pub use pool::Pool;

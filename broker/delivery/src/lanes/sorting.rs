@@ -6,9 +6,12 @@
 //! | A key, and a higher limit | The key's parallel lane | The name's ordered lane, within the key's limit |
 //! | No key, with `--keyless ordered` | The ordered lane of the empty key | The same |
 //! | No key otherwise, or an invented one | The topic's parallel lane | The name's ordered lane |
+//!
+//! A unique job has a key. If that is parallel, the job's hash counts as its name, so that equal jobs never run at the same time.
 
 use hqueue_protocol::key::{KEY_HEADER, is_invented};
 use hqueue_protocol::stored::{NAME_HEADER, StoredMessage};
+use hqueue_protocol::unique::UNIQUE_HEADER;
 
 /// The options that let messages of one lane run in parallel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +65,7 @@ impl Sorting {
         let is_keyless = is_invented(key) || (key.is_empty() && self.is_keyless_parallel);
         let subject = if is_keyless { Subject::Topic(message.topic) } else { self.subject_of_key(key) };
         if !matches!(subject, Subject::OrderedKey(_))
-            && let Some(name) = message.header(NAME_HEADER)
+            && let Some(name) = message.header(NAME_HEADER).or_else(|| (!is_keyless).then(|| message.header(UNIQUE_HEADER))?)
         {
             return Subject::Name { name, key: (!is_keyless).then_some(key) };
         }

@@ -4,6 +4,7 @@ use hqueue_metadata::Checkpoint;
 use hqueue_protocol::id::MessageId;
 
 use super::Delivery;
+use crate::choose::Covers;
 use crate::choose::Occurrences;
 use crate::chunk::Position;
 use crate::ending::{How, IdRanges, LogStart, Loss};
@@ -135,6 +136,7 @@ impl Delivery {
             Rules { ordering: self.policy.ordering, sorting: self.policy.parallelism.sorting(), ..self.lanes.rules().afresh() };
         self.phase = Phase::Running;
         self.floor = Floor::new(to);
+        self.covers = Covers::default();
         self.account.add_discarded(&mut self.lanes);
         self.lanes.reset(rules, self.floor.mark());
         self.cursor = Cursor::new(Position { id: to.id, number: to.number }, self.cursor.filter().next, None);

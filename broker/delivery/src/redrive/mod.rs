@@ -7,7 +7,7 @@
 //! - A message has one attempt. Where an ordinary one would become a dead letter, the command gets its error.
 //! - A key can have a lane in both sets. They share its rate limit, and only one of them is sent from at a time.
 //! - The messages of a parallel key are all detached, and the calls of both sets count toward its limit.
-//! - No message is too old to run. One whose topic is paused or has no worker fails at once.
+//! - No message is too old to run, or a duplicate. One whose topic is paused or has no worker fails at once.
 
 mod interrupt;
 mod results;
@@ -180,6 +180,7 @@ impl Redrives {
     pub fn next_step(&mut self, calls: &mut Calls, mut limits: CallLimits<'_>) -> Option<Step> {
         let leader = Selector { lanes: &self.lanes, retry: &self.retry, record: None }.next_leader(limits.recipient, calls)?;
         limits.recipient.wall_ms = None;
+        limits.covers = None;
         if !self.bodies.has(leader.lane.first()) {
             for offer in self.offers.values() {
                 self.bodies.insert(offer.slice.clone());

@@ -17,6 +17,8 @@ use crate::tasks::TopicId;
 pub struct Workload {
     pub ready: u64,
     pub running: u64,
+    /// How many of the ready and waiting ones have failed or were deferred.
+    pub retrying: u64,
     /// When the oldest ready message became due.
     pub due_ms: Option<i64>,
     /// No ready message whose task is unknown became due before this.
@@ -36,6 +38,7 @@ pub struct TaskLoad {
     pub ready: u64,
     pub running: u64,
     pub waiting: u64,
+    pub retrying: u64,
     pub due_ms: Option<i64>,
 }
 
@@ -67,6 +70,10 @@ impl Workload {
             workload.running += running;
             let of_task = jobs_of_first_task(lane).saturating_sub(running);
             let mut task = lane.topic_id().filter(|_| of_task > 0).map(|topic| workload.tasks.entry(topic).or_default());
+            if lane.trouble().is_some() && lane.flight.is_none() && (lane.class.is_ready() || lane.class.is_timed()) {
+                workload.retrying += 1;
+                task.iter_mut().for_each(|task| task.retrying += 1);
+            }
             let is_due =
                 lane.backlog.count() > running && !waits(lanes, lane, time) && !is_throttled(lane.topic_id(), lane.class);
             let due_ms = lane.backlog.first_from(sent_to).map(|next| lane.wait_end.due_ms(next, origin_ms));
@@ -106,6 +113,10 @@ impl Workload {
                 // A stored lane is counted toward its first task, but can have jobs of others.
                 workload.note_others(times.earliest_ms());
             }
+        }
+        if let Some(record) = room.record {
+            workload.retrying +=
+                Classes::TIMED.or(Classes::RETRIES).iter().map(|class| record.absent().count(class)).sum::<u64>();
         }
         let barrier = barrier(room);
         workload.holds_unread = barrier.is_some_and(|lane| waits(lanes, lane, time));

@@ -7,6 +7,7 @@ use hqueue_protocol::generated::{
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
 
+use super::rules::Rule;
 use crate::problem::redaction::redact;
 use crate::problem::{Kind, derived, list, sentence};
 
@@ -94,6 +95,18 @@ impl Filter<TJobStatus> for rpc::GetJobStatusArgs {
     }
 }
 
+impl Filter<TJobStatus> for rpc::AwaitJobArgs {
+    fn filter(&self, principal: &Principal, status: &mut TJobStatus) {
+        hide_errors(principal, &self.queue_name, status);
+    }
+}
+
+impl Filter<TJobChange> for rpc::RetryJobArgs {
+    fn filter(&self, principal: &Principal, change: &mut TJobChange) {
+        change.status.iter_mut().for_each(|status| hide_errors(principal, &self.queue_name, status));
+    }
+}
+
 impl Filter<TJobChange> for rpc::CancelJobArgs {
     fn filter(&self, principal: &Principal, change: &mut TJobChange) {
         change.status.iter_mut().for_each(|status| hide_errors(principal, &self.queue_name, status));
@@ -105,7 +118,7 @@ impl Filter<TJobPage> for rpc::ListJobsByStateArgs {
         if !principal.may(Action::Consume, &self.queue_name, None) {
             for job in page.jobs.iter_mut().flatten() {
                 job.status.iter_mut().for_each(|status| hide_errors(principal, &self.queue_name, status));
-                job.key = None;
+                job.key.take_if(|_| !Rule::JobKeys(&self.queue_name).allows(principal));
                 job.arguments = None;
             }
         }
@@ -137,7 +150,7 @@ fn hide_job_contents(principal: &Principal, queue: &[u8], jobs: &mut TJobs) {
     if !principal.may(Action::Consume, queue, None) {
         for job in jobs.running.iter_mut().chain(&mut jobs.waiting).chain(&mut jobs.queued).flatten() {
             job.error.iter_mut().for_each(redact);
-            job.key = None;
+            job.key.take_if(|_| !Rule::JobKeys(queue).allows(principal));
             job.arguments = None;
         }
     }
@@ -185,7 +198,7 @@ fn hide_details(principal: &Principal, queue: &[u8], explanation: &mut TExplanat
 }
 
 fn hide_names(principal: &Principal, queue: &[u8], puts: &mut [TDelayedPut]) {
-    if !principal.may(Action::Produce, queue, None) && !principal.may(Action::Consume, queue, None) {
+    if !Rule::DelayedKeys(queue).allows(principal) {
         for put in puts {
             put.name = None;
             put.key = None;

@@ -3,10 +3,12 @@
 use std::fmt;
 
 use hqueue_protocol::rpc::{self, Method};
-use hqueue_security::Action::{self, Admin, Consume, Monitor, Produce};
+use hqueue_security::Action::{self, Admin, Consume, Monitor, Operate, Produce};
 use hqueue_security::Principal;
 
-use self::Rule::{AnyGrant, Authenticated, Cluster, ProduceOrConsume, ProduceOrSubscriber, Queue, Subscriber};
+use self::Rule::{
+    AnyGrant, Authenticated, Cluster, DelayedKeys, JobKeys, ProduceOrConsume, ProduceOrSubscriber, Queue, Subscriber,
+};
 use super::details::{self, hosts, shown};
 use super::filter::Filter;
 use crate::api::jobs::or_tasks;
@@ -18,7 +20,11 @@ pub enum Rule<'a> {
     AnyGrant(&'a [u8]),
     /// For the names and keys of delayed puts, which both sides of an application know.
     ProduceOrConsume(&'a [u8]),
-    /// To produce, or to consume as this subscriber. The handler finds out which of the two it needs.
+    /// The same, or to operate.
+    DelayedKeys(&'a [u8]),
+    /// To consume or operate. A search by key reveals which keys have jobs.
+    JobKeys(&'a [u8]),
+    /// To operate, to produce, or to consume as this subscriber. The handler finds out whether the latter two are enough.
     ProduceOrSubscriber(&'a [u8], &'a [u8]),
     Queue(Action, &'a [u8]),
     /// The action on a queue, as one of its subscribers.
@@ -34,7 +40,11 @@ impl Rule<'_> {
             Authenticated => true,
             AnyGrant(queue) => principal.has_grant_on(queue),
             ProduceOrConsume(queue) => principal.may(Produce, queue, None) || principal.may(Consume, queue, None),
-            ProduceOrSubscriber(queue, name) => principal.may(Produce, queue, None) || principal.may(Consume, queue, Some(name)),
+            DelayedKeys(queue) => principal.may(Produce, queue, None) || JobKeys(queue).allows(principal),
+            JobKeys(queue) => principal.may(Consume, queue, None) || principal.may(Operate, queue, None),
+            ProduceOrSubscriber(queue, name) => {
+                [Operate, Produce, Consume].into_iter().any(|action| principal.may(action, queue, Some(name)))
+            }
             Queue(action, queue) => principal.may(action, queue, None),
             Subscriber(action, queue, subscriber) => principal.may(action, queue, Some(subscriber)),
             Cluster(action) => principal.may_everywhere(action),
@@ -45,7 +55,7 @@ impl Rule<'_> {
     /// `QUEUE`, `QUEUE/SUBSCRIBER`, or `*` for the cluster.
     pub(super) fn resource(self) -> String {
         match self {
-            AnyGrant(queue) | ProduceOrConsume(queue) | Queue(_, queue) => shown(queue),
+            AnyGrant(queue) | ProduceOrConsume(queue) | DelayedKeys(queue) | JobKeys(queue) | Queue(_, queue) => shown(queue),
             Subscriber(_, queue, subscriber) | ProduceOrSubscriber(queue, subscriber) => {
                 format!("{}/{}", shown(queue), shown(subscriber))
             }
@@ -57,6 +67,8 @@ impl Rule<'_> {
         match self {
             AnyGrant(queue)
             | ProduceOrConsume(queue)
+            | DelayedKeys(queue)
+            | JobKeys(queue)
             | ProduceOrSubscriber(queue, _)
             | Queue(_, queue)
             | Subscriber(_, queue, _) => principal.may(Admin, queue, None),
@@ -71,7 +83,11 @@ impl fmt::Display for Rule<'_> {
             Authenticated => f.write_str("to authenticate"),
             AnyGrant(queue) => write!(f, "a grant on queue {}", shown(queue)),
             ProduceOrConsume(queue) => write!(f, "the grant produce:{0} or consume:{0}", shown(queue)),
-            ProduceOrSubscriber(queue, name) => write!(f, "the grant produce:{0} or consume:{0}:{1}", shown(queue), shown(name)),
+            DelayedKeys(queue) => write!(f, "the grant produce:{0} or consume:{0}, or operate:{0}", shown(queue)),
+            JobKeys(queue) => write!(f, "the grant consume:{0} or operate:{0}", shown(queue)),
+            ProduceOrSubscriber(queue, name) => {
+                write!(f, "the grant produce:{0} or consume:{0}:{1}, or operate:{0}", shown(queue), shown(name))
+            }
             Subscriber(Consume, queue, name) => write!(f, "the grant consume:{}:{}", shown(queue), shown(name)),
             Queue(action, queue) | Subscriber(action, queue, _) => write!(f, "the grant {}:{}", action.name(), shown(queue)),
             Cluster(action) => write!(f, "the grant {}:*", action.name()),

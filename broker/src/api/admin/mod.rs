@@ -10,6 +10,7 @@ pub mod definitions;
 pub mod delayed;
 pub mod delayed_jobs;
 pub mod explain_delayed;
+mod first_worker;
 mod former_counts;
 pub mod job_commands;
 mod job_ids;

@@ -34,6 +34,7 @@ impl SubscriptionAdmin {
     ) -> Result<(), Refusal> {
         let queue = self.broker.registry.find(queue).await?;
         let name = &*String::from_utf8_lossy(name);
+        self.add_for_first_worker(context, &queue, name).await?;
         let _lock = self.records.lock(&queue, name).await?;
         let record = self.records.update(&queue, name, change).await?;
         let paused: Vec<_> = record.options.paused_topics().map(String::from_utf8_lossy).collect();

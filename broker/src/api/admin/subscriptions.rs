@@ -11,6 +11,7 @@ use hqueue_protocol::rpc;
 
 use super::subscriber_endpoints::SubscriberEndpoints;
 use crate::api::RequestContext;
+use crate::api::consume::browse::Browser;
 use crate::api::context::Context;
 use crate::api::members::registrations::Registrations;
 use crate::api::status::report::Status;
@@ -40,6 +41,7 @@ pub struct SubscriptionAdmin {
     pub(super) endpoints: SubscriberEndpoints,
     positions: Arc<Positions>,
     registrations: Arc<Registrations>,
+    pub(super) browser: Arc<Browser>,
 }
 
 impl SubscriptionAdmin {
@@ -49,8 +51,9 @@ impl SubscriptionAdmin {
         endpoints: SubscriberEndpoints,
         positions: Arc<Positions>,
         registrations: Arc<Registrations>,
+        browser: Arc<Browser>,
     ) -> Self {
-        Self { records, endpoints, positions, registrations, broker }
+        Self { records, endpoints, positions, registrations, browser, broker }
     }
 
     /// Adds a subscriber. Checkpoints without a record, such as those of an interrupted attempt, are kept.
@@ -261,16 +264,20 @@ impl SubscriptionAdmin {
         self.broker.registry.wait_until(APPLY_TIMEOUT, is_applied).await.then_some(()).ok_or_else(|| Refusal::busy("timed out"))
     }
 
-    pub async fn pause(&self, _: RequestContext, args: rpc::PauseSubscriberArgs) -> Result<(), Refusal> {
-        self.set_paused(&args.queue_name, &args.subscriber, true).await?;
+    pub async fn pause(&self, context: RequestContext, args: rpc::PauseSubscriberArgs) -> Result<(), Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
-        if let Ok(subscription) = queue.subscription(&String::from_utf8_lossy(&args.subscriber)) {
+        let name = String::from_utf8_lossy(&args.subscriber);
+        self.add_for_first_worker(context, &queue, &name).await?;
+        self.set_paused(&args.queue_name, &args.subscriber, true).await?;
+        if let Ok(subscription) = queue.subscription(&name) {
             subscription.store_checkpoints().await;
         }
         Ok(())
     }
 
-    pub async fn unpause(&self, _: RequestContext, args: rpc::UnpauseSubscriberArgs) -> Result<(), Refusal> {
+    pub async fn unpause(&self, context: RequestContext, args: rpc::UnpauseSubscriberArgs) -> Result<(), Refusal> {
+        let queue = self.broker.registry.find(&args.queue_name).await?;
+        self.add_for_first_worker(context, &queue, &String::from_utf8_lossy(&args.subscriber)).await?;
         self.set_paused(&args.queue_name, &args.subscriber, false).await
     }
 

@@ -13,10 +13,11 @@ use hqueue_security::Action;
 use hqueue_storage::delayed::{Cancellation, Handle};
 use tokio::time::sleep;
 
-use super::{choose_subscriber, missing_subscriber};
+use super::choose_subscriber;
 use crate::api::RequestContext;
 use crate::api::admin::job_status::JobStatuses;
 use crate::api::admin::place::{PEER_TIMEOUT, Place, wrong_state};
+use crate::api::admin::subscriptions::SubscriptionAdmin;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
@@ -35,6 +36,7 @@ pub struct JobChanges {
     broker: Arc<Context>,
     records: Arc<SubscriberRecords>,
     statuses: Arc<JobStatuses>,
+    subscriptions: Arc<SubscriptionAdmin>,
 }
 
 /// What one try has led to.
@@ -56,8 +58,13 @@ struct Change<'a> {
 }
 
 impl JobChanges {
-    pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, statuses: Arc<JobStatuses>) -> Self {
-        Self { broker, records, statuses }
+    pub const fn new(
+        broker: Arc<Context>,
+        records: Arc<SubscriberRecords>,
+        statuses: Arc<JobStatuses>,
+        subscriptions: Arc<SubscriptionAdmin>,
+    ) -> Self {
+        Self { broker, records, statuses, subscriptions }
     }
 
     pub async fn cancel(&self, context: RequestContext, args: rpc::CancelJobArgs) -> Result<TJobChange, Refusal> {
@@ -76,15 +83,20 @@ impl JobChanges {
         job_id: String,
         verb: Verb,
     ) -> Result<TJobChange, Refusal> {
-        let subscriber = choose_subscriber(&self.records, &*self.broker.registry.find(queue).await?, subscriber).await?;
-        let queue = String::from_utf8_lossy(queue).into_owned();
+        let found = self.broker.registry.find(queue).await?;
+        let subscriber = choose_subscriber(&self.records, &found, subscriber).await?;
+        let queue = found.name.to_string();
         let access = &self.broker.access;
-        let denial = |check: Result<(), Refusal>| check.err().map(|refusal| refusal.message);
+        let retried = access.check_subscriber(context, Action::Operate, &queue, &subscriber).err().map(|refusal| refusal.message);
+        let denial = |check: Result<(), Refusal>| retried.as_ref().and(check.err()).map(|refusal| refusal.message);
         let denials = Denials {
             scheduled: denial(access.check_producer(context, &queue)),
             due: denial(access.check_subscriber(context, Action::Consume, &queue, &subscriber)),
-            retried: denial(access.check_subscriber(context, Action::Admin, &queue, &subscriber)),
+            retried,
         };
+        if verb == Verb::Cancel && denials.due.is_none() {
+            self.subscriptions.add_for_first_worker(context, &found, &subscriber).await?;
+        }
         let changed = self.change_local(context, ChangeOwnedJob { queue, subscriber, job_id, verb, denials }).await?;
         Ok(TJobChange::new(changed.is_applied, changed.status))
     }
@@ -140,7 +152,7 @@ impl Change<'_> {
             return if self.verb == Verb::Retry {
                 Ok(Step::Done(true, outcome))
             } else {
-                Err(missing_subscriber(queue, subscriber))
+                Err(Refusal::no_subscriber(queue.name.as_str(), subscriber))
             };
         } else if outcome.letter == LetterState::Unknown && self.depends_on_letter(&outcome, id) {
             return Err(Refusal::offline(format!("the dead letters of queue {} cannot be read at the moment", queue.name)));

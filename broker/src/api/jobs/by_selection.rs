@@ -12,11 +12,12 @@ use hqueue_protocol::generated::{TCancelledJobs, TChangedJobs, TJobSelector};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
-use super::{choose_subscriber, missing_subscriber};
+use super::choose_subscriber;
 use crate::api::RequestContext;
 use crate::api::admin::delayed_jobs::DelayedJobs;
 use crate::api::admin::selected_jobs::SelectedJobs;
 use crate::api::admin::selector::read_selector;
+use crate::api::admin::subscriptions::SubscriptionAdmin;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
@@ -33,6 +34,7 @@ pub struct SelectionChanges {
     records: Arc<SubscriberRecords>,
     partitions: Arc<SelectedJobs>,
     delayed: Arc<DelayedJobs>,
+    subscriptions: Arc<SubscriptionAdmin>,
 }
 
 /// What is left for the next call. A search that has ended is `None`.
@@ -63,13 +65,15 @@ impl SelectionChanges {
         records: Arc<SubscriberRecords>,
         partitions: Arc<SelectedJobs>,
         delayed: Arc<DelayedJobs>,
+        subscriptions: Arc<SubscriptionAdmin>,
     ) -> Self {
-        Self { broker, records, partitions, delayed }
+        Self { broker, records, partitions, delayed, subscriptions }
     }
 
     pub async fn cancel(&self, context: RequestContext, args: rpc::CancelJobsArgs) -> Result<TChangedJobs, Refusal> {
         let rpc::CancelJobsArgs { queue_name, subscriber, selector, cursor, dry_run } = args;
-        let request = self.validate(&queue_name, &subscriber, selector.clone(), &cursor, Verb::Cancel, dry_run).await?;
+        let (queue, subscriber) = self.find(context, &queue_name, &subscriber).await?;
+        let request = self.validate(queue, subscriber, selector.clone(), &cursor, Verb::Cancel, dry_run).await?;
         let is_first = request.cursor.is_none();
         let from = request.cursor.as_ref().map_or(Some(String::new()), |cursor| cursor.delayed.clone());
         let mut later_puts = request.later_puts();
@@ -99,19 +103,26 @@ impl SelectionChanges {
         Ok(request.answer(delayed, queued?, letters?, later_puts))
     }
 
-    pub async fn retry(&self, _: RequestContext, args: rpc::RetryJobsArgs) -> Result<TChangedJobs, Refusal> {
-        let request =
-            self.validate(&args.queue_name, &args.subscriber, args.selector, &args.cursor, Verb::Retry, args.dry_run).await?;
+    pub async fn retry(&self, context: RequestContext, args: rpc::RetryJobsArgs) -> Result<TChangedJobs, Refusal> {
+        let (queue, subscriber) = self.find(context, &args.queue_name, &args.subscriber).await?;
+        let request = self.validate(queue, subscriber, args.selector, &args.cursor, Verb::Retry, args.dry_run).await?;
         let command = if args.dry_run { JobCommand::CountWaiting } else { JobCommand::Resume };
         let command = request.cursor.is_none().then_some(command);
         let (letters, waiting) = tokio::join!(self.change_letters(&request), self.run_in_partitions(&request, command));
         Ok(request.answer(TCancelledJobs::new(0, 0, 0, None), waiting?, letters?, Sequences::new()))
     }
 
+    async fn find(&self, context: RequestContext, queue: &[u8], subscriber: &[u8]) -> Result<(Arc<Queue>, String), Refusal> {
+        let queue = self.broker.registry.find(queue).await?;
+        let subscriber = choose_subscriber(&self.records, &queue, subscriber).await?;
+        self.subscriptions.add_for_first_worker(context, &queue, &subscriber).await?;
+        Ok((queue, subscriber))
+    }
+
     async fn validate(
         &self,
-        queue: &[u8],
-        subscriber: &[u8],
+        queue: Arc<Queue>,
+        subscriber: String,
         selector: TJobSelector,
         cursor: &str,
         verb: Verb,
@@ -123,9 +134,7 @@ impl SelectionChanges {
             return Err(Refusal::invalid("an empty key would select every job that has no key: give a task too"));
         }
         let cursor = (!cursor.is_empty()).then(|| Cursor::decode(cursor, verb, is_dry_run)).transpose()?;
-        let queue = self.broker.registry.find(queue).await?;
-        let subscriber = choose_subscriber(&self.records, &queue, subscriber).await?;
-        let record = self.records.find(&queue, &subscriber).await?.ok_or_else(|| missing_subscriber(&queue, &subscriber))?;
+        let record = self.records.require(&queue, &subscriber).await?;
         let router = &self.broker.router;
         router.check_online(&queue, &queue.partitions_or_all(&record.partitions), "nothing is changed")?;
         Ok(Request { queue, subscriber, selector, verb, is_dry_run, cursor })

@@ -1,17 +1,19 @@
-//! Cancels, retries and lists jobs, whatever their states.
+//! Cancels, retries, lists, counts and awaits jobs, whatever their states.
 //!
 //! A job can be in three places: among the delayed puts, in its partition, or among the dead letters. These services find out which, and
 //! pass the request on to the broker that owns that place.
 
 mod by_id;
 mod by_selection;
+mod counts;
 mod list;
-
-use hqueue_protocol::generated::TErrorCode;
+mod wait;
 
 pub use self::by_id::JobChanges;
 pub use self::by_selection::SelectionChanges;
+pub use self::counts::JobCounts;
 pub use self::list::JobList;
+pub use self::wait::JobWaits;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
@@ -36,16 +38,4 @@ async fn choose_subscriber(records: &SubscriberRecords, queue: &Queue, subscribe
 
 fn subscriber_name(subscriber: &[u8]) -> String {
     String::from_utf8_lossy(or_tasks(subscriber)).into_owned()
-}
-
-/// A command does not create the subscriber of the tasks, because that would lose the options of the first worker.
-fn missing_subscriber(queue: &Queue, subscriber: &str) -> Refusal {
-    if subscriber != TASK_SUBSCRIBER {
-        return Refusal::no_subscriber(queue.name.as_str(), subscriber);
-    }
-    let text = format!(
-        "queue {} has had no worker yet, so its queued jobs cannot be changed: start a worker, or name another subscriber",
-        queue.name
-    );
-    Refusal::new(TErrorCode::WRONG_STATE, text)
 }

@@ -60,24 +60,25 @@ impl Lag {
             if is_paused || gate.is_paused() || gate.is_disabled() || gate.is_held() {
                 load.waiting += std::mem::take(&mut load.due);
             }
-            let RetryLoad { partition, topic, due: ready, running, waiting, due_since, .. } = load;
+            let RetryLoad { partition, topic, due: ready, running, waiting, retrying, due_since, .. } = load;
             let messages = ready + running + waiting;
             let due = due_since.filter(|_| ready > 0);
             self.messages += messages;
             self.oldest = self.oldest.into_iter().chain(due_since).min();
             self.behind.push(Behind { partition, messages, is_exact: true, oldest: due_since });
-            let task = TaskWorkload { topic, ready, running, waiting, due };
+            let task = TaskWorkload { topic, ready, running, waiting, retrying, due };
             let tasks = subscription.may_have_tasks().then_some((None, task)).into_iter().collect();
-            self.workload.include(Workload { ready, running, due, tasks, lacks_tasks: false });
+            self.workload.include(Workload { ready, running, retrying, due, tasks, lacks_tasks: false });
         }
     }
 
     fn workload(&self) -> TWorkload {
-        let Workload { ready, running, .. } = self.workload;
+        let Workload { ready, running, retrying, .. } = self.workload;
         TWorkload {
             ready: Some(to_i64(ready)),
             running: Some(to_i64(running)),
             waiting: Some(to_i64(self.messages - ready - running)),
+            retrying: Some(to_i64(retrying)),
             ready_seconds: Some(self.ready_seconds().into()),
         }
     }

@@ -74,6 +74,7 @@ fn to_wire(row: &TaskRow, letters: u64) -> TTaskStatus {
         dead_letters: Some(to_i64(letters)),
         workload: None,
         skipped: Some(to_i64(row.counts.skipped)),
+        duplicates: Some(to_i64(row.counts.duplicates)),
     }
 }
 
@@ -109,6 +110,7 @@ fn combine(a: TTaskStatus, b: TTaskStatus) -> TTaskStatus {
         recent_failed: sum(newer.recent_failed, older.recent_failed),
         dead_letters: sum(newer.dead_letters, older.dead_letters),
         skipped: sum(newer.skipped, older.skipped),
+        duplicates: sum(newer.duplicates, older.duplicates),
         workload: newer.workload.as_ref().zip(older.workload.as_ref()).map(|(a, b)| workload::add(a, b)),
         ..newer
     }

@@ -13,6 +13,7 @@ pub fn of_task(task: &TaskWorkload) -> TWorkload {
         ready: Some(to_i64(task.ready)),
         running: Some(to_i64(task.running)),
         waiting: Some(to_i64(task.waiting)),
+        retrying: Some(to_i64(task.retrying)),
         ready_seconds: Some(task.due.map_or(0.0, seconds_since).into()),
     }
 }
@@ -32,6 +33,7 @@ pub fn add(a: &TWorkload, b: &TWorkload) -> TWorkload {
         ready: sum(a.ready, b.ready),
         running: sum(a.running, b.running),
         waiting: sum(a.waiting, b.waiting),
+        retrying: sum(a.retrying, b.retrying),
         ready_seconds: a.ready_seconds.max(b.ready_seconds),
     }
 }

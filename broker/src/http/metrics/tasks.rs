@@ -11,6 +11,7 @@ pub(super) struct TaskMetrics {
     failed: Count<TaskLabels>,
     dead: Count<TaskLabels>,
     skipped: Count<TaskLabels>,
+    duplicates: Count<TaskLabels>,
     run_time: Count<TaskLabels>,
     slots: Level<SubscriptionLabels>,
     used_slots: Level<SubscriptionLabels>,
@@ -24,6 +25,8 @@ impl TaskMetrics {
         registry.register("task_dead_jobs", "Jobs that became dead letters", metrics.dead.clone());
         let help = "Jobs that were skipped because of the task's `expires` or `missed`";
         registry.register("task_skipped_jobs", help, metrics.skipped.clone());
+        let help = "Unique jobs that were skipped, because an equal one had done their work";
+        registry.register("task_duplicate_jobs", help, metrics.duplicates.clone());
         registry.register("task_run_microseconds", "Total duration of the attempts that have ended", metrics.run_time.clone());
         let help = "Slots of the attached workers. Brokers share them, so take the maximum over brokers";
         registry.register("worker_slots", help, metrics.slots.clone());
@@ -45,6 +48,7 @@ impl TaskMetrics {
             self.failed.get_or_create(&labels).inc_by(row.counts.failed);
             self.dead.get_or_create(&labels).inc_by(row.counts.dead);
             self.skipped.get_or_create(&labels).inc_by(row.counts.skipped);
+            self.duplicates.get_or_create(&labels).inc_by(row.counts.duplicates);
             self.run_time.get_or_create(&labels).inc_by(row.counts.run_micros);
         }
         let mut all = 0;

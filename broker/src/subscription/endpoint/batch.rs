@@ -41,6 +41,9 @@ pub struct Batch {
     /// For an adopted job: the epoch in which it began.
     pub adopted_epoch: Option<Epoch>,
     pub may_have_run: bool,
+    /// If it has unique jobs: the partition's newest id before it was sent. Their successes cover the equal jobs up to there. It is
+    /// taken away once a reply might not mean that a job has run to its end in this very push.
+    pub covers_to: Option<MessageId>,
     /// The policy of all its messages, if its worker has named its tasks.
     pub task: Option<TaskPolicy>,
     pub exchange: Exchange,
@@ -79,6 +82,7 @@ impl Batch {
             epoch,
             adopted_epoch: None,
             may_have_run,
+            covers_to: None,
             task: None,
             exchange: Exchange::default(),
             tasks: topics.clone(),
@@ -111,6 +115,7 @@ impl Batch {
             epoch,
             adopted_epoch,
             may_have_run: true,
+            covers_to: None,
             task: None,
             exchange: Exchange::default(),
             tasks: TopicRuns::default(),

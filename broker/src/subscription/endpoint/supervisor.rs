@@ -94,7 +94,10 @@ impl Supervisor<'_> {
         loop {
             let wait = if is_polled { CHECK_INTERVAL } else { self.next_check(age.saturating_add(since.elapsed()), is_late) };
             let signals = (!is_polled).then_some(&*settings);
-            match self.next_report(&mut job, wait, signals).await {
+            let report = self.next_report(&mut job, wait, signals).await;
+            // A handler that was told to stop may return early, and the result of a lost push may be that of another run.
+            self.0.batch.covers_to.take_if(|_| job.is_recalled() || matches!(report, Some(Err(_))));
+            match report {
                 Some(Ok(Report::Recalled)) => {
                     job.handle.cancel(HUNG_AFTER).await;
                     break Err(self.give_back_interrupted(0));

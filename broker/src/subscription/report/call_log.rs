@@ -17,6 +17,7 @@ use super::call::{Call, short};
 use super::entry::{ErrorSource, LogEntry, ORDERS_PER_MS, What};
 use super::failures::{Failures, HeldTrace};
 use super::history::{Journal, Noted, SubscriberId, Thinning, Unstored, list_calls};
+use super::job_watch::{JobWatch, WatchedJobs};
 use super::recent::{MAX_CALL_RUNS, Recent};
 use crate::refusal::Refusal;
 use crate::time::Moment;
@@ -91,6 +92,7 @@ pub struct Calls {
     subscriber: Arc<str>,
     created: Mutex<Option<i64>>,
     stored_traces: LogGate,
+    watched: Arc<WatchedJobs>,
 }
 
 impl Calls {
@@ -105,6 +107,7 @@ impl Calls {
             subscriber,
             created: Mutex::default(),
             stored_traces: LogGate::new(TRACE_INTERVAL),
+            watched: Arc::default(),
         }
     }
 
@@ -170,7 +173,17 @@ impl Calls {
                 self.last_order.store(order, Relaxed);
             }
         }
+        let watched = self.watched.span_of(&what);
         state.recent.push(self.life, partition, LogEntry { at, order, what });
+        drop(state);
+        if let Some(span) = watched {
+            self.watched.wake(partition, span);
+        }
+    }
+
+    /// Follows what is noted about a message from now on.
+    pub fn watch(&self, partition: i16, id: MessageId) -> JobWatch {
+        self.watched.watch(partition, id)
     }
 
     /// Takes the stack trace out of the call.

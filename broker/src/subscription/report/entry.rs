@@ -48,7 +48,7 @@ pub enum Mover {
     Interruption,
     /// A new filter.
     Filter,
-    /// A task's policy.
+    /// A task's policy, or the success of an equal job.
     Task(Stale),
     /// A cancellation.
     Cancel,

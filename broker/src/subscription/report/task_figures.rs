@@ -186,6 +186,12 @@ impl TaskFigures {
         }
     }
 
+    pub fn count_duplicates(&self, topic: TopicId, jobs: u64) {
+        if let Some(mut table) = self.table() {
+            table.row(topic).counts.duplicates += jobs;
+        }
+    }
+
     pub fn count_dead(&self, topic: TopicId) {
         if let Some(mut table) = self.table() {
             table.row(topic).counts.dead += 1;

@@ -32,6 +32,7 @@ pub struct TaskCounts {
     pub failed: u64,
     pub dead: u64,
     pub skipped: u64,
+    pub duplicates: u64,
     pub run_micros: u64,
 }
 

@@ -61,6 +61,11 @@ impl EndingRecorder {
         match (ending.how, circumstances) {
             (How::Gone(why), _) => self.enter_gone(ending, why, checkpoint),
             (How::Excluded, _) => self.enter_skipped(ending, Mover::Filter, checkpoint),
+            // Their work is done, so they count as no loss.
+            (How::Stale(Stale::Duplicate, task), _) => {
+                self.context.reporter.tasks.count_duplicates(task, ending.messages);
+                self.context.note(self.partition, What::Skipped { by: Mover::Task(Stale::Duplicate), ids: ending.ids });
+            }
             (How::Stale(why, task), _) => {
                 self.context.reporter.tasks.count_skipped(task, ending.messages);
                 self.stale.extend(ending.ids.iter().map(|ids| (ids.clone(), why)));

@@ -65,7 +65,7 @@ impl Source for SubscriptionWorker {
     }
 
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
-        let call = batch.call;
+        let Batch { call, covers_to, .. } = *batch;
         let accepted = std::mem::take(&mut batch.exchange.accepted);
         let broken = batch.exchange.broken.clone();
         let exchange = Exchange { acknowledged_error: None, trace: None, ..batch.exchange.clone() };
@@ -85,6 +85,9 @@ impl Source for SubscriptionWorker {
             }
             if let Some(results) = call_results::for_next_owner(state, call) {
                 results.add(ids, 0, Reply::First(count), "");
+            }
+            if let Some(stored_to) = covers_to {
+                state.handle(Event::Succeeded { call, count, stored_to });
             }
             state.handle_with(Event::Acknowledged { call, count }, Circumstances::Call(&mut report));
         });
@@ -152,6 +155,7 @@ impl Source for SubscriptionWorker {
             return self.complete(batch, &Outcome::Consumed(1), reply);
         }
         let Batch { first, call, is_redelivery, is_in_doubt, task, .. } = batch;
+        let covers_to = batch.covers_to.filter(|_| batch.exchange.acknowledged_error.is_none());
         let reporter = &self.context.reporter;
         let partition = self.partition();
         // A worker with tasks stops at the first failure. The rest still become suspects, which an outage throttles, unless the count
@@ -201,6 +205,9 @@ impl Source for SubscriptionWorker {
             let mut report =
                 ended.map(|call| CallReport { call, outcome, accepted, broken, tally, is_partial: false, is_one_by_one });
             state.note_consumed(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
+            if let (Some(stored_to), &Outcome::Consumed(count)) = (covers_to, outcome) {
+                state.handle(Event::Succeeded { call, count, stored_to });
+            }
             let event = Event::Completed { call, reply, error, time_left, task: task.unwrap_or_default() };
             state.handle_with(event, Circumstances::Call(&mut report));
             let has_failed = is_attempt && !is_redelivery && matches!(reply, Reply::Failed(_) | Reply::Rejected);

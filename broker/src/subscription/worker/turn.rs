@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hqueue_delivery::{Action, Decision, Demand, Grant, Recipient};
 use hqueue_metadata::Ordering;
+use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::expiry::age_limit::is_doubted;
@@ -44,8 +45,10 @@ pub(super) async fn take_turn(worker: &Arc<SubscriptionWorker>, slot: Slot, memo
                 }
                 Action::Send(request) => {
                     let counted = has_shares.then(|| worker.context.group().shares.count(request.share));
+                    let covers_to = request.has_unique.then(|| newest_id(worker)).flatten();
                     let mut batch = state.start_call(request, Arc::clone(&slot.endpoint), memory).ok_or(NoBatch::Passed)?;
                     batch.counted = counted;
+                    batch.covers_to = covers_to;
                     return Ok(batch);
                 }
                 Action::Reload(..) if progress.has_reloaded => return Err(NoBatch::Passed),
@@ -94,6 +97,12 @@ impl Progress {
         }
         action.ok_or(NoBatch::Passed)
     }
+}
+
+/// Celery acknowledges a job that has failed, so none of its jobs covers another.
+fn newest_id(worker: &SubscriptionWorker) -> Option<MessageId> {
+    let context = &worker.context;
+    context.store.committed(worker.partition()).ok()?.last.filter(|_| !context.reporter.is_celery())
 }
 
 fn decide(worker: &SubscriptionWorker, state: &mut WorkerState, slot: &Slot, now: Instant) -> Result<Option<Grant>, NoBatch> {

@@ -109,6 +109,16 @@ const (
 	JobChangeStatus  = 2
 )
 
+// TJobCounts
+const (
+	JobCountsScheduled = 1
+	JobCountsQueued    = 2
+	JobCountsRunning   = 3
+	JobCountsRetrying  = 4
+	JobCountsDead      = 5
+	JobCountsIsPaused  = 6
+)
+
 // TDelayedPut
 const (
 	DelayedPutHandle        = 1
@@ -613,6 +623,7 @@ const (
 	WorkloadRunning      = 2
 	WorkloadWaiting      = 3
 	WorkloadReadySeconds = 4
+	WorkloadRetrying     = 5
 )
 
 // TTaskStatus
@@ -631,6 +642,7 @@ const (
 	TaskStatusDeadLetters        = 12
 	TaskStatusWorkload           = 13
 	TaskStatusSkipped            = 14
+	TaskStatusDuplicates         = 15
 )
 
 // TWorkerStatus
@@ -1078,6 +1090,21 @@ const (
 	CancelJobArgsQueueName  = 1
 	CancelJobArgsJobID      = 2
 	CancelJobArgsSubscriber = 3
+)
+
+// The arguments of awaitJob
+const (
+	AwaitJobArgsQueueName  = 1
+	AwaitJobArgsJobID      = 2
+	AwaitJobArgsSubscriber = 3
+	AwaitJobArgsWaitMs     = 4
+)
+
+// The arguments of countJobs
+const (
+	CountJobsArgsQueueName  = 1
+	CountJobsArgsSubscriber = 2
+	CountJobsArgsTask       = 3
 )
 
 // The arguments of createQueue

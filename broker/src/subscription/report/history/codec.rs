@@ -64,6 +64,7 @@ enum Event<'a> {
     Filter { topics: Cow<'a, [Vec<u8>]>, prefixes: Cow<'a, BTreeSet<Vec<u8>>>, headers: Cow<'a, BTreeMap<String, Vec<u8>>> },
     SkippedInCall,
     Cancelled,
+    SkippedAsDuplicate,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -150,7 +151,8 @@ impl<'a> Encoder<'a> {
             What::Skipped { by: Mover::Hand, .. } => Event::SkippedByHand,
             What::Skipped { by: Mover::Filter, .. } => Event::SkippedByFilter,
             What::Skipped { by: Mover::Task(Stale::Missed), .. } => Event::SkippedAsMissed,
-            What::Skipped { by: Mover::Task(_), .. } => Event::SkippedAsExpired,
+            What::Skipped { by: Mover::Task(Stale::Duplicate), .. } => Event::SkippedAsDuplicate,
+            What::Skipped { by: Mover::Task(Stale::Expired), .. } => Event::SkippedAsExpired,
             What::Moved { by: Mover::Commit, .. } => Event::Committed,
             What::Topics { before, .. } => Event::Filter {
                 topics: Cow::Borrowed(before.exact_topics()),
@@ -243,6 +245,7 @@ impl Event<'_> {
             Self::SkippedByFilter => What::Skipped { by: Mover::Filter, ids },
             Self::SkippedAsExpired => What::Skipped { by: Mover::Task(Stale::Expired), ids },
             Self::SkippedAsMissed => What::Skipped { by: Mover::Task(Stale::Missed), ids },
+            Self::SkippedAsDuplicate => What::Skipped { by: Mover::Task(Stale::Duplicate), ids },
             Self::Committed => What::Moved { by: Mover::Commit, from: first.predecessor(), to: last },
             Self::Filter { topics, prefixes, headers } => {
                 let mut conditions = Filter::default();

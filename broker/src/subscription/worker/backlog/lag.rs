@@ -86,7 +86,8 @@ fn calculate(snapshot: Snapshot, counts: StoreCounts) -> MeasuredLag {
 fn divide(load: Load, read: u64, unread: u64, read_to: Moment, counts: &StoreCounts) -> Workload {
     let Load { mut known, is_suspended, paused, totals } = load;
     let running = known.running.min(read);
-    let mut workload = Workload { running, lacks_tasks: totals.is_none(), ..Workload::default() };
+    let retrying = known.retrying.min(read - running);
+    let mut workload = Workload { running, retrying, lacks_tasks: totals.is_none(), ..Workload::default() };
     if !is_suspended {
         let ready_read = known.ready.min(read - running);
         let ready_unread = if known.holds_unread { 0 } else { unread.saturating_sub(counts.paused) };
@@ -106,7 +107,7 @@ fn divide(load: Load, read: u64, unread: u64, read_to: Moment, counts: &StoreCou
         let lag = read + unread;
         let waiting = lag - workload.ready - running;
         let other_due = known.other_due_ms.map_or(read_to, |due_ms| read_to.min(Moment(due_ms)));
-        let basis = Basis { lag, waiting, due: workload.due, other_due, known: known.tasks, paused };
+        let basis = Basis { lag, waiting, retrying, due: workload.due, other_due, known: known.tasks, paused };
         workload.add_tasks(basis.divide(totals));
     }
     workload

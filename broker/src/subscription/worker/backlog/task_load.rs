@@ -23,6 +23,7 @@ pub struct TaskWorkload {
     pub ready: u64,
     pub running: u64,
     pub waiting: u64,
+    pub retrying: u64,
     pub due: Option<Moment>,
 }
 
@@ -31,6 +32,7 @@ pub struct TaskWorkload {
 pub(super) struct Basis {
     pub(super) lag: u64,
     pub(super) waiting: u64,
+    pub(super) retrying: u64,
     pub(super) due: Option<Moment>,
     /// No ready job that `known` leaves out became due before this.
     pub(super) other_due: Moment,
@@ -44,6 +46,7 @@ impl TaskWorkload {
         self.ready += other.ready;
         self.running += other.running;
         self.waiting += other.waiting;
+        self.retrying += other.retrying;
         self.due = self.due.into_iter().chain(other.due).min();
     }
 }
@@ -133,6 +136,15 @@ impl Basis {
             task.ready += unknown;
             task.due = task.due.max(self.due).filter(|_| task.ready > 0);
         }
+        for least_retrying in [1, 0] {
+            let left = self.retrying.saturating_sub(tasks.iter().map(|task| task.retrying).sum());
+            let room =
+                |task: &TaskWorkload| if task.retrying >= least_retrying { task.ready + task.waiting - task.retrying } else { 0 };
+            let shares = apportion(left, tasks.iter().map(room).collect());
+            for (task, retrying) in tasks.iter_mut().zip(shares) {
+                task.retrying += retrying;
+            }
+        }
         tasks
     }
 
@@ -145,7 +157,8 @@ impl Basis {
         let waiting = if has_none_ready { jobs - running } else { known.waiting.min(jobs - running) };
         let ready = known.ready.min(jobs - running - waiting);
         let due = known.due_ms.map(Moment).or(since.max(Some(self.other_due)));
-        (TaskWorkload { topic, ready, running, waiting, due }, jobs - running - waiting - ready)
+        let retrying = known.retrying.min(jobs - running);
+        (TaskWorkload { topic, ready, running, waiting, retrying, due }, jobs - running - waiting - ready)
     }
 }
 
@@ -174,20 +187,22 @@ mod tests {
     fn an_unread_job_does_not_get_the_age_of_another_task() {
         let slow = TaskLoad { ready: 3, due_ms: Some(5), ..TaskLoad::default() };
         let known = [(TopicId::of(b"slow"), slow)].into();
-        let basis = Basis { lag: 5, waiting: 0, due: Some(Moment(5)), other_due: Moment(50), known, paused: Vec::new() };
+        let basis =
+            Basis { lag: 5, waiting: 0, retrying: 0, due: Some(Moment(5)), other_due: Moment(50), known, paused: Vec::new() };
         let tasks = basis.divide(vec![total("slow", 3, 1), total("steady", 1, 1), total("rare", 1, 70)]);
         assert_eq!(tasks.iter().map(|task| task.due).collect::<Vec<_>>(), [5, 50, 70].map(|due| Some(Moment(due))));
     }
 
     #[test]
     fn stored_waits_belong_to_the_task_that_has_waits_in_memory() {
-        let failing = TaskLoad { waiting: 3, running: 1, ..TaskLoad::default() };
+        let failing = TaskLoad { waiting: 3, running: 1, retrying: 3, ..TaskLoad::default() };
         let known = [(TopicId::of(b"failing"), failing)].into();
         let paused = vec![TopicId::of(b"paused")];
-        let basis = Basis { lag: 1650, waiting: 649, due: Some(Moment(5)), other_due: Moment(5), known, paused };
+        let basis = Basis { lag: 1650, waiting: 649, retrying: 599, due: Some(Moment(5)), other_due: Moment(5), known, paused };
         let totals = vec![total("flood", 1000, 5), total("failing", 600, 5), total("paused", 50, 5)];
-        let tasks: Vec<_> = basis.divide(totals).iter().map(|task| (task.ready, task.running, task.waiting)).collect();
-        assert_eq!(tasks, [(1000, 0, 0), (0, 1, 599), (0, 0, 50)]);
+        let tasks: Vec<_> =
+            basis.divide(totals).iter().map(|task| (task.ready, task.running, task.waiting, task.retrying)).collect();
+        assert_eq!(tasks, [(1000, 0, 0, 0), (0, 1, 599, 599), (0, 0, 50, 0)]);
     }
 
     #[test]

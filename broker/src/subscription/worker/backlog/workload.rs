@@ -14,6 +14,7 @@
 //!   task may. Its age counts from its put, so a task's age is an upper bound, and can be that of an older job in the same partition.
 //! - After a restart, or when very many messages become due together, they can count as waiting until the next scrape.
 //! - For jobs that are behind another task in their key, or that wait on disk, a task's split between ready and waiting is an estimate.
+//!   So is its number of retrying jobs. A key that waits on disk for its rate limit counts as one of those.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +33,8 @@ use crate::time::Moment;
 pub struct Workload {
     pub ready: u64,
     pub running: u64,
+    /// How many of the others have failed or were deferred.
+    pub retrying: u64,
     /// When the oldest ready message became due.
     pub due: Option<Moment>,
     /// Empty unless the subscriber is one for tasks.
@@ -44,6 +47,7 @@ impl Workload {
     pub fn include(&mut self, other: Self) {
         self.ready += other.ready;
         self.running += other.running;
+        self.retrying += other.retrying;
         self.due = self.due.into_iter().chain(other.due).min();
         self.lacks_tasks |= other.lacks_tasks;
         self.add_tasks(other.tasks.into_values());

@@ -88,6 +88,14 @@ final class FieldIds {
   static final int JOB_CHANGE_APPLIED = 1;
   static final int JOB_CHANGE_STATUS = 2;
 
+  // TJobCounts
+  static final int JOB_COUNTS_SCHEDULED = 1;
+  static final int JOB_COUNTS_QUEUED = 2;
+  static final int JOB_COUNTS_RUNNING = 3;
+  static final int JOB_COUNTS_RETRYING = 4;
+  static final int JOB_COUNTS_DEAD = 5;
+  static final int JOB_COUNTS_IS_PAUSED = 6;
+
   // TDelayedPut
   static final int DELAYED_PUT_HANDLE = 1;
   static final int DELAYED_PUT_PARTITION_ID = 2;
@@ -503,6 +511,7 @@ final class FieldIds {
   static final int WORKLOAD_RUNNING = 2;
   static final int WORKLOAD_WAITING = 3;
   static final int WORKLOAD_READY_SECONDS = 4;
+  static final int WORKLOAD_RETRYING = 5;
 
   // TTaskStatus
   static final int TASK_STATUS_TOPIC = 1;
@@ -519,6 +528,7 @@ final class FieldIds {
   static final int TASK_STATUS_DEAD_LETTERS = 12;
   static final int TASK_STATUS_WORKLOAD = 13;
   static final int TASK_STATUS_SKIPPED = 14;
+  static final int TASK_STATUS_DUPLICATES = 15;
 
   // TWorkerStatus
   static final int WORKER_STATUS_NAME = 1;
@@ -856,6 +866,17 @@ final class FieldIds {
   static final int CANCEL_JOB_ARGS_QUEUE_NAME = 1;
   static final int CANCEL_JOB_ARGS_JOB_ID = 2;
   static final int CANCEL_JOB_ARGS_SUBSCRIBER = 3;
+
+  // The arguments of awaitJob
+  static final int AWAIT_JOB_ARGS_QUEUE_NAME = 1;
+  static final int AWAIT_JOB_ARGS_JOB_ID = 2;
+  static final int AWAIT_JOB_ARGS_SUBSCRIBER = 3;
+  static final int AWAIT_JOB_ARGS_WAIT_MS = 4;
+
+  // The arguments of countJobs
+  static final int COUNT_JOBS_ARGS_QUEUE_NAME = 1;
+  static final int COUNT_JOBS_ARGS_SUBSCRIBER = 2;
+  static final int COUNT_JOBS_ARGS_TASK = 3;
 
   // The arguments of createQueue
   static final int CREATE_QUEUE_ARGS_SPEC = 1;
