@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"reflect"
@@ -23,9 +24,7 @@ const (
 
 var (
 	// escape matches a surrogate pair, a lone surrogate as its group, or the start of any other escape.
-	escape = regexp.MustCompile(`\\(?i:ud[89ab]..\\ud[c-f]..|(ud[89a-f]..)|.)`)
-	// separators undoes the two escapes that encoding/json always adds.
-	separators    = strings.NewReplacer(`\\`, `\\`, `\u2028`, "\u2028", `\u2029`, "\u2029")
+	escape        = regexp.MustCompile(`\\(?i:ud[89ab]..\\ud[c-f]..|(ud[89a-f]..)|.)`)
 	jsonMarshaler = reflect.TypeFor[json.Marshaler]()
 	textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
 )
@@ -45,19 +44,10 @@ func encode[A any](argument A, isLossy bool) ([]byte, error) {
 	return markFloats(argument, value), cmp.Or(walk(argument, checkEncodable), checkUnicode(value))
 }
 
-// canonical rewrites JSON as every SDK does for an idempotency key: with sorted fields, and only the escapes that are required.
+// canonical rewrites JSON as every SDK does to compare jobs: with sorted fields, and only the escapes that are required.
 func canonical(value []byte) ([]byte, error) {
-	var tree any
-	decoder := json.NewDecoder(bytes.NewReader(value))
-	decoder.UseNumber()
-	if err := decoder.Decode(&tree); err != nil {
-		return nil, err
-	}
-	var text strings.Builder
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(tree)
-	return []byte(separators.Replace(strings.TrimSpace(text.String()))), err
+	// Value.Canonicalize would round large integers. What to refuse is up to encode.
+	return jsontext.AppendFormat(nil, value, jsontext.ReorderRawObjects(true), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 }
 
 // decode fails where encoding/json would silently change the value, unless isLossy allows that.

@@ -2,22 +2,18 @@ package tasks
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"maps"
 
 	hqueue "hqueue.invalid/sdk/go"
 	"hqueue.invalid/sdk/go/internal/bridge"
 )
 
-// derivedKeyBytes is how much of the hash of an idempotency key every SDK uses for a job without a key.
-const derivedKeyBytes = 16
-
 // A Job is a call of a task that is ready for [Registry.EnqueueMany].
 type Job struct {
 	registry *Registry
 	argument any
 	options  JobOptions
+	isUnique bool
 	// put has no key if the job can go to any partition.
 	put hqueue.Put
 	// err says why the job is invalid.
@@ -31,11 +27,14 @@ func (t *Task[A]) Job(argument A, options JobOptions) Job {
 	if err == nil && options.IdempotencyKey != "" {
 		value, err = canonical(value)
 	}
-	job := Job{registry: t.registry, argument: argument, options: options, put: options.put(t.name, value)}
+	job := Job{registry: t.registry, argument: argument, options: options, isUnique: t.isUnique(options), put: options.put(t.name, value)}
+	if err == nil && job.isUnique {
+		err = makeUnique(&job.put, options.Key)
+	}
 	if err != nil {
 		job.err = usagef("the argument of task %s: %w", t.name, err)
 	} else {
-		job.err = cmp.Or(options.checkTransaction(), job.put.Validate())
+		job.err = cmp.Or(job.checkUnique(), options.checkTransaction(), job.put.Validate())
 	}
 	return job
 }
@@ -66,8 +65,7 @@ func (j Job) in(tx Transaction) Job {
 func (o JobOptions) put(task string, value []byte) hqueue.Put {
 	key := cmp.Or(o.Key, o.Name)
 	if key == "" && o.IdempotencyKey != "" {
-		hash := sha256.Sum256([]byte(o.IdempotencyKey))
-		key = bridge.NoKeyPrefix + hex.EncodeToString(hash[:derivedKeyBytes])
+		key = bridge.NoKeyPrefix + shortHash([]byte(o.IdempotencyKey))
 	}
 	return hqueue.Put{
 		Topic:          task,

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	hqueue "hqueue.invalid/sdk/go"
@@ -60,6 +59,8 @@ type RecordedJob struct {
 	Value    []byte
 	// Options are as the caller gave them.
 	Options JobOptions
+	// Unique says whether the job is unique, by its options or by its task. Equal jobs are all recorded.
+	Unique bool
 }
 
 // A RecordedCancel is one call of [Registry.Cancel].
@@ -135,7 +136,7 @@ func (r *Recording) addJob(job Job) (hqueue.Receipt, error) {
 	receipt := hqueue.Receipt{Duplicate: id != newID}
 	options := job.options
 	options.Headers = maps.Clone(options.Headers)
-	r.jobs = append(r.jobs, RecordedJob{Task: job.Task(), Argument: job.argument, Value: job.put.Value, Options: options})
+	r.jobs = append(r.jobs, RecordedJob{Task: job.Task(), Argument: job.argument, Value: job.put.Value, Options: options, Unique: job.isUnique})
 	if options.Name != "" {
 		id = r.addPending(job.put, newID)
 	}
@@ -178,21 +179,6 @@ func (r *Recording) deduplicate(put hqueue.Put, id string) (string, error) {
 		return "", fmt.Errorf("the idempotency key was already used for different content: %w", &hqueue.Error{Code: hqueue.CodeInvalid})
 	}
 	return original.id, nil
-}
-
-// A broker ignores these headers when it compares a repeat with the original.
-var (
-	tracingHeaders = []string{
-		"traceparent", "tracestate", "baggage", "sentry-trace", "b3", "uber-trace-id", "x-amzn-trace-id", "x-cloud-trace-context",
-		"grpc-trace-bin", "newrelic", "elastic-apm-traceparent", "sw8",
-	}
-	tracingPrefixes = []string{"x-b3-", "x-datadog-", "uberctx-", "ot-tracer-", "ot-baggage-", "x-instana-", "sw8-"}
-)
-
-func isTracingHeader(name string) bool {
-	name = strings.ToLower(name)
-	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
-	return slices.Contains(tracingHeaders, name) || slices.ContainsFunc(tracingPrefixes, hasPrefix)
 }
 
 func hasSameContent(a, b hqueue.Put) bool {

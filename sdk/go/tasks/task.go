@@ -20,10 +20,22 @@ import (
 type Task[A any] struct {
 	registry *Registry
 	name     string
+	options  TaskOptions
+}
+
+// TaskOptions are the defaults of a task's jobs. They apply in the process that enqueues.
+type TaskOptions struct {
+	// Unique is the default of [JobOptions.Unique]. Such a task cannot have a schedule in its [HandleOptions].
+	Unique bool
 }
 
 // Define adds a task to a registry. A program that only enqueues it needs no handler. Define panics if the name is invalid or taken.
 func Define[A any](registry *Registry, name string) *Task[A] {
+	return DefineWith[A](registry, name, TaskOptions{})
+}
+
+// DefineWith is like [Define], with options.
+func DefineWith[A any](registry *Registry, name string, options TaskOptions) *Task[A] {
 	if err := (hqueue.Put{Topic: name}).Validate(); err != nil {
 		panic(fmt.Sprintf("tasks: invalid task name %q: %v", name, err))
 	}
@@ -33,7 +45,7 @@ func Define[A any](registry *Registry, name string) *Task[A] {
 		panic(fmt.Sprintf("tasks: there is already a task named %q", name))
 	}
 	registry.handlers[name] = nil
-	return &Task[A]{registry: registry, name: name}
+	return &Task[A]{registry: registry, name: name, options: options}
 }
 
 // Name returns the task's name, which is the topic of its jobs.
@@ -84,6 +96,9 @@ func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, option
 		return run(ctx, argument)
 	}}
 	if options.Cron != "" || options.TimeZone != "" || options.Every != 0 {
+		if t.options.Unique {
+			panic(fmt.Sprintf("tasks: task %q cannot be unique and have a schedule: set Unique in the JobOptions of its other jobs instead", t.name))
+		}
 		h.schedule = &hqueue.Put{
 			Topic:    t.name,
 			Value:    []byte("{}"),
@@ -125,6 +140,10 @@ type JobOptions struct {
 	Every       time.Duration
 	// IdempotencyKey makes a repeat within the queue's deduplication window store nothing. It excludes Name.
 	IdempotencyKey string `json:",omitzero"`
+	// Unique, as new(true), skips the job if an equal one has started after it was stored, and has succeeded. Jobs are equal if both are
+	// unique, and have the same task, key, argument and headers, apart from tracing headers. They never run at the same time.
+	// It excludes Name and a schedule. The default is [TaskOptions.Unique], which new(false) overrides.
+	Unique *bool `json:",omitzero"`
 	// Transaction puts the job into the outbox, so that it is stored only if the transaction commits. The receipt is then empty.
 	// It excludes Name and IdempotencyKey. Options that have one cannot be written as JSON.
 	Transaction Transaction `json:",omitzero"`
