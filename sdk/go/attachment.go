@@ -124,7 +124,9 @@ func (a *attachment) advance(job *worker.Job, verdict *wire.Verdict) *Message {
 		delete(a.cancels, job)
 		return nil
 	}
-	return newMessage(next, job.Partition, job.Attempt())
+	message := newMessage(next, job.Partition, job.Attempt())
+	message.LastAttempt = job.IsLastAttempt()
+	return message
 }
 
 func (a *attachment) handle(ctx context.Context, job *worker.Job, message *Message) (verdict wire.Verdict) {

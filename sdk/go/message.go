@@ -38,6 +38,8 @@ type Message struct {
 	ID        ID
 	// Attempt counts a handler's attempts at the message, from 1. It is 0 in a scan.
 	Attempt int
+	// LastAttempt means that a task's job is not retried if this attempt fails or times out. It is false outside package tasks.
+	LastAttempt bool
 }
 
 func newMessage(m *wire.Message, partition, attempt int) *Message {

@@ -24,7 +24,7 @@ func Message(ctx context.Context) *hqueue.Message {
 	return &hqueue.Message{Value: []byte("{}"), Attempt: 1}
 }
 
-// WithMessage returns a context for which [Message] returns this message, for example to test a later attempt.
+// WithMessage returns a context for which [Message] returns this message, for example to test the last attempt.
 func WithMessage(ctx context.Context, message *hqueue.Message) context.Context {
 	return context.WithValue(ctx, messageKey{}, message)
 }
