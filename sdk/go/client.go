@@ -16,8 +16,11 @@ type Client struct {
 	// Replies arrive in order, so puts have their own connection, where a slow call such as declareQueue cannot delay them.
 	puts  *link
 	calls *link
-	// cancels is separate because a cancel that waits for its partition holds up its whole connection.
+	// cancels is separate because a cancel or a retry that waits for its partition holds up its whole connection.
 	cancels *link
+	// searches is separate because a list of jobs can take a second, and a count waits for every broker.
+	searches *link
+	waits    *waitLinks
 
 	mutex     sync.Mutex
 	isClosing bool
@@ -49,6 +52,8 @@ func NewClient(config Config) (*Client, error) {
 		puts:           newReorderingLink(b),
 		cancels:        newLink(b),
 		calls:          newLink(b),
+		searches:       newLink(b),
+		waits:          &waitLinks{brokers: b},
 		workers:        map[*Worker]bool{},
 		producers:      map[*Producer]bool{},
 		loggedWarnings: map[queueWarning]bool{},
@@ -122,6 +127,8 @@ func (c *Client) Close() error {
 	}
 	c.puts.close()
 	c.cancels.close()
+	c.searches.close()
+	c.waits.close()
 	c.calls.close()
 	return errors.Join(failures...)
 }

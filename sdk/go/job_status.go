@@ -58,6 +58,10 @@ func (q *Queue) JobStatus(ctx context.Context, jobID, subscriber string) (JobSta
 	if err != nil {
 		return JobStatus{}, err
 	}
+	return jobStatusOf(read), nil
+}
+
+func jobStatusOf(read wire.JobStatus) JobStatus {
 	return JobStatus{
 		State:      JobState(read.State),
 		Reason:     read.Reason,
@@ -68,5 +72,5 @@ func (q *Queue) JobStatus(ctx context.Context, jobID, subscriber string) (JobSta
 		FinishedAt: timeOf(read.FinishedAtMs),
 		DueAt:      timeOf(read.DueAtMs),
 		Subscriber: read.Subscriber,
-	}, nil
+	}
 }

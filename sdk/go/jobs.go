@@ -15,6 +15,11 @@ func init() {
 	bridge.StoreJobs = storeJobs
 	bridge.PutNamedMany = putNamedMany
 	bridge.CancelJob = cancelJob
+	bridge.RetryJob = retryJob
+	bridge.AwaitJob = awaitJob
+	bridge.CountJobs = countJobs
+	bridge.ListJobs = listJobs
+	bridge.SetPaused = setPaused
 	bridge.CompareSchedule = compareSchedule
 	bridge.DeclareJobQueue = declareJobQueue
 }

@@ -18,6 +18,8 @@ type link struct {
 	brokers *brokers
 	// reorders lets the broker answer each put as soon as it has finished, so that a partition that is down delays no other.
 	reorders bool
+	// hold is how long a healthy broker may keep each call waiting. The times after which a connection is given up begin after it.
+	hold time.Duration
 	// life ends when the link is closed.
 	life    context.Context
 	endLife context.CancelFunc
@@ -140,7 +142,7 @@ func (l *link) renew(r *renewal) {
 	if r.idle != nil && l.isAlive(r.idle) {
 		r.pipeline = r.idle
 	} else if s, err := l.brokers.connect(l.life); err == nil {
-		r.pipeline = newPipeline(l.life, s, l.brokers, l.reorders)
+		r.pipeline = newPipeline(l.life, s, l.brokers, l.reorders, l.hold)
 	} else {
 		r.err = err
 	}

@@ -32,6 +32,7 @@ var errSilent = fmt.Errorf("the connection is silent: %w", os.ErrDeadlineExceede
 type pipeline struct {
 	socket  *socket
 	brokers *brokers
+	hold    time.Duration
 	slots   chan struct{}
 	// hasOutput wakes the writer, and hasCalls the watchdog.
 	hasOutput chan struct{}
@@ -57,10 +58,11 @@ type pipeline struct {
 
 type pendingCall struct {
 	sequence uint32
-	sentAt   time.Time
-	done     chan struct{}
-	reply    wire.Reply
-	err      error
+	// dueAt is when it was sent, plus the link's hold.
+	dueAt time.Time
+	done  chan struct{}
+	reply wire.Reply
+	err   error
 	// maxSilence is zero for a call that is not safe to repeat.
 	maxSilence time.Duration
 	isDone     bool
@@ -76,7 +78,7 @@ func (c *pendingCall) finish(reply wire.Reply, err error) {
 	}
 }
 
-func newPipeline(life context.Context, s *socket, b *brokers, reorders bool) *pipeline {
+func newPipeline(life context.Context, s *socket, b *brokers, reorders bool, hold time.Duration) *pipeline {
 	limit := maxPipelined
 	if reorders {
 		limit = maxReordered
@@ -84,6 +86,7 @@ func newPipeline(life context.Context, s *socket, b *brokers, reorders bool) *pi
 	p := &pipeline{
 		socket:    s,
 		brokers:   b,
+		hold:      hold,
 		slots:     make(chan struct{}, limit),
 		hasOutput: make(chan struct{}, 1),
 		hasCalls:  make(chan struct{}, 1),
@@ -140,7 +143,7 @@ func (p *pipeline) enqueue(method string, arguments wire.Fields, maxSilence time
 	}
 	p.sequence++
 	p.unwritten++
-	pending := &pendingCall{sequence: p.sequence, sentAt: time.Now(), done: make(chan struct{}), maxSilence: maxSilence}
+	pending := &pendingCall{sequence: p.sequence, dueAt: time.Now().Add(p.hold), done: make(chan struct{}), maxSilence: maxSilence}
 	p.pending = append(p.pending, pending)
 	p.output = wire.AppendCall(p.output, method, p.sequence, arguments)
 	signal(p.hasOutput)
@@ -233,13 +236,13 @@ func (p *pipeline) watch(life context.Context) {
 		var silentFor time.Duration
 		for oldest := p.oldest(); oldest != nil; oldest = p.oldest() {
 			silentFor += watchEvery
-			if p.socket.hasMoved.Swap(false) {
+			if p.socket.hasMoved.Swap(false) || time.Now().Before(oldest.dueAt) {
 				silentFor = 0
 			}
 			if silentFor >= patience.First {
 				p.noteSilence(oldest, silentFor)
 			}
-			switch waited := time.Since(oldest.sentAt); {
+			switch waited := time.Since(oldest.dueAt); {
 			case waited >= p.brokers.timeout:
 				p.fail(fmt.Errorf("no reply within %v: %w", p.brokers.timeout, os.ErrDeadlineExceeded))
 			case waited >= probeAfter && p.brokers.isFrozen(p.socket.address) && p.oldest() == oldest:

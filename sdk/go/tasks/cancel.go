@@ -7,7 +7,6 @@ import (
 
 	hqueue "hqueue.invalid/sdk/go"
 	"hqueue.invalid/sdk/go/internal/bridge"
-	"hqueue.invalid/sdk/go/internal/patience"
 )
 
 var cancelJob = bridge.CancelJob.(func(context.Context, *hqueue.Queue, string, string) (bool, error))
@@ -16,21 +15,14 @@ var cancelJob = bridge.CancelJob.(func(context.Context, *hqueue.Queue, string, s
 // True means that the job is skipped with the reason cancelled, and does not start again. A repeated call is true too. False means that
 // the job has finished in another way, or is unknown.
 //
-// It retries like an enqueue. A scheduled job needs the produce grant, and one that is due the consume grant. It fails with CodeInvalid
-// if the id is empty or malformed. It fails with CodeWrongState for the next run of a schedule, and for a queued job if the queue has
-// never had a worker.
+// It retries like an enqueue. It needs the operate grant, or else produce for a scheduled job and consume for one that is due.
+// It fails with CodeInvalid if the id is empty or malformed, and with CodeWrongState for the next run of a schedule.
 func (r *Registry) CancelJob(ctx context.Context, jobID string) (bool, error) {
 	if recording := r.currentRecording(); recording != nil {
 		return recording.addJobCancel(jobID)
 	}
-	client, end, err := r.beginCall()
-	if err != nil {
-		return false, err
-	}
-	defer end()
-	ctx = patience.With(ctx, &patience.Patience{})
-	return retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (bool, error) {
-		return cancelJob(ctx, client.Queue(r.queue), jobID, subscriber)
+	return r.request(ctx, func(ctx context.Context, queue *hqueue.Queue) (bool, error) {
+		return cancelJob(ctx, queue, jobID, subscriber)
 	})
 }
 
@@ -45,14 +37,8 @@ func (r *Registry) Cancel(ctx context.Context, name, key string) (bool, error) {
 	if recording := r.currentRecording(); recording != nil {
 		return recording.addCancel(RecordedCancel{Name: name, Key: key}), nil
 	}
-	client, end, err := r.beginCall()
-	if err != nil {
-		return false, err
-	}
-	defer end()
-	ctx = patience.With(ctx, &patience.Patience{})
-	wasPending, err := retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (bool, error) {
-		return client.Queue(r.queue).Cancel(ctx, name, cmp.Or(key, name))
+	wasPending, err := r.request(ctx, func(ctx context.Context, queue *hqueue.Queue) (bool, error) {
+		return queue.Cancel(ctx, name, cmp.Or(key, name))
 	})
 	if hqueue.CodeOf(err) == hqueue.CodeNotFound {
 		return false, nil

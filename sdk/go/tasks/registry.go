@@ -12,6 +12,7 @@ import (
 
 	hqueue "hqueue.invalid/sdk/go"
 	"hqueue.invalid/sdk/go/internal/bridge"
+	"hqueue.invalid/sdk/go/internal/patience"
 	"hqueue.invalid/sdk/go/internal/wire"
 	"hqueue.invalid/sdk/go/internal/worker"
 )
@@ -33,7 +34,7 @@ type Config struct {
 	Client *hqueue.Client
 	// Queue holds the settings of the queue, which is created if it is missing. Its TTL never deletes an unfinished job.
 	Queue hqueue.QueueOptions
-	// RetryFor is how long an enqueue, a cancel or Status may take while no broker answers. The default is 30 seconds, and the range 1 to 60.
+	// RetryFor is how long a call other than Wait may take while no broker answers. The default is 30 seconds, and the range 1 to 60.
 	RetryFor time.Duration
 	// Around wraps every task, for tracing and clean-up. It must call run, and should return its error.
 	Around func(ctx context.Context, message *hqueue.Message, run func(context.Context) error) error
@@ -129,6 +130,19 @@ func (r *Registry) beginCall() (client *hqueue.Client, end func(), err error) {
 	}
 	r.calls.Add(1)
 	return client, r.calls.Done, nil
+}
+
+// request makes a call that is safe to repeat, and retries it for RetryFor.
+func (r *Registry) request[T any](ctx context.Context, call func(context.Context, *hqueue.Queue) (T, error)) (result T, err error) {
+	client, end, err := r.beginCall()
+	if err != nil {
+		return result, err
+	}
+	defer end()
+	ctx = patience.With(ctx, &patience.Patience{})
+	return retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (T, error) {
+		return call(ctx, client.Queue(r.queue))
+	})
 }
 
 func (r *Registry) connect() (*hqueue.Client, error) {

@@ -2,10 +2,8 @@ package tasks
 
 import (
 	"context"
-	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
-	"hqueue.invalid/sdk/go/internal/patience"
 )
 
 // Status reports what has become of a job, by the JobID of its receipt or message. Any process with the produce grant can call it.
@@ -16,13 +14,7 @@ func (r *Registry) Status(ctx context.Context, jobID string) (hqueue.JobStatus, 
 	if recording := r.currentRecording(); recording != nil {
 		return recording.status(jobID), nil
 	}
-	client, end, err := r.beginCall()
-	if err != nil {
-		return hqueue.JobStatus{}, err
-	}
-	defer end()
-	ctx = patience.With(ctx, &patience.Patience{})
-	return retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (hqueue.JobStatus, error) {
-		return client.Queue(r.queue).JobStatus(ctx, jobID, subscriber)
+	return r.request(ctx, func(ctx context.Context, queue *hqueue.Queue) (hqueue.JobStatus, error) {
+		return queue.JobStatus(ctx, jobID, subscriber)
 	})
 }

@@ -2,6 +2,7 @@ package wire
 
 // A JobStatus is a TJobStatus.
 type JobStatus struct {
+	JobID        string
 	State        string
 	Reason       string
 	Attempts     int
@@ -16,6 +17,8 @@ type JobStatus struct {
 func (d *decoder) jobStatus() (value JobStatus) {
 	d.fields(func(id int) {
 		switch id {
+		case JobStatusJobID:
+			value.JobID = d.string()
 		case JobStatusState:
 			value.State = d.string()
 		case JobStatusReason:
@@ -39,7 +42,7 @@ func (d *decoder) jobStatus() (value JobStatus) {
 	return value
 }
 
-// DecodeJobStatus decodes the result of getJobStatus.
+// DecodeJobStatus decodes the result of getJobStatus and awaitJob.
 func DecodeJobStatus(reply Reply) (JobStatus, error) {
 	return result(reply, (*decoder).jobStatus)
 }
