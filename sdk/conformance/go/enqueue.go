@@ -92,6 +92,9 @@ func readJobs(path string) (jobs [][]string) {
 }
 
 func describe(err error) string {
+	if errors.Is(err, errWaitTimedOut) {
+		return "TIMEOUT"
+	}
 	var failure *hqueue.Error
 	if errors.As(err, &failure) && failure.MaybeStored {
 		return failure.Code.String() + " maybe"
@@ -115,9 +118,12 @@ func parseJobOptions(words []string) tasks.JobOptions {
 		KeepPending:    options["if-pending"] == "keep",
 		Headers:        pairs(headers),
 		IdempotencyKey: options["idempotency"],
+		Unique:         uniqueOptions[options["unique"]],
 		Transaction:    transactions[options["transaction"]],
 	}
 }
+
+var uniqueOptions = map[string]*bool{"true": new(true), "false": new(false)}
 
 var transactions = map[string]tasks.Transaction{"fake": tasks.SQL[any](fakeTransaction{}), "autocommit": tasks.SQL[any](fakePool{})}
 

@@ -101,6 +101,9 @@ func handle(ctx context.Context, message *hqueue.Message) error {
 		return hqueue.Reject(fmt.Errorf("rejected %s", name))
 	case "show":
 		say("may-have-run", value, hqueue.MayHaveRun(ctx))
+	case "last":
+		say("last-attempt", value, message.LastAttempt)
+		return fmt.Errorf("failed %s", name)
 	case "id":
 		say("job-id", value, message.JobID())
 	case "sleep":

@@ -77,7 +77,8 @@ func (s *service) declare(name string, options map[string]string) (err error) {
 		tasks.Define[map[string]any](s.registry, name).Handle(sayNumber, tasks.HandleOptions{Attempts: number(options["attempts"])})
 		return nil
 	}
-	s.declared[name] = tasks.Define[argument](s.registry, name)
+	_, isUnique := options["unique"]
+	s.declared[name] = tasks.DefineWith[argument](s.registry, name, tasks.TaskOptions{Unique: isUnique})
 	if _, isEnqueueOnly := options["enqueue-only"]; isEnqueueOnly {
 		return nil
 	}
@@ -114,6 +115,19 @@ func (s *service) call(ctx context.Context, call string, words []string) ([]any,
 		return []any{cmp.Or(receipt.JobID(), "-")}, err
 	case "status":
 		return statusWords(s.registry.Status(ctx, words[0]))
+	case "wait":
+		return s.wait(ctx, words[0], milliseconds(words[1]))
+	case "counts":
+		return s.counts(ctx, strings.Join(words, ""))
+	case "jobs":
+		return s.listJobs(ctx, words[0], pairs(words[1:]))
+	case "retry-job":
+		isApplied, err := s.registry.RetryJob(ctx, words[0])
+		return []any{isApplied}, err
+	case "pause":
+		return nil, s.registry.Pause(ctx, strings.Join(words, ""))
+	case "unpause":
+		return nil, s.registry.Unpause(ctx, strings.Join(words, ""))
 	case "together":
 		s.enqueueTogether(ctx, words[0])
 		return nil, nil
