@@ -30,14 +30,15 @@ public final class TaskPolicy {
   private final Duration expires;
   private final Missed missed;
   private final OptionalInt slots;
+  private final boolean isUnique;
 
   /** A policy that follows the subscriber's options, and skips no job. */
   public TaskPolicy() {
-    this(OptionalInt.empty(), null, null, null, null, Missed.RUN, OptionalInt.empty());
+    this(OptionalInt.empty(), null, null, null, null, Missed.RUN, OptionalInt.empty(), false);
   }
 
   private TaskPolicy(OptionalInt maxAttempts, Duration retryMin, Duration retryMax, Duration timeout, Duration expires, Missed missed,
-      OptionalInt slots) {
+      OptionalInt slots, boolean isUnique) {
     if (retryMin != null && retryMax != null && retryMin.compareTo(retryMax) > 0) {
       throw new IllegalArgumentException("retryMin is " + retryMin + ", above the retryMax of " + retryMax);
     }
@@ -48,6 +49,7 @@ public final class TaskPolicy {
     this.expires = expires;
     this.missed = missed;
     this.slots = slots;
+    this.isUnique = isUnique;
   }
 
   /** A job becomes a dead letter when it has failed or timed out this often. Replaces the subscriber's {@code max-attempts}. */
@@ -55,32 +57,32 @@ public final class TaskPolicy {
     if (attempts < 1) {
       throw new IllegalArgumentException("a task needs at least 1 attempt, not " + attempts);
     }
-    return new TaskPolicy(OptionalInt.of(attempts), retryMin, retryMax, timeout, expires, missed, slots);
+    return new TaskPolicy(OptionalInt.of(attempts), retryMin, retryMax, timeout, expires, missed, slots, isUnique);
   }
 
   /** The wait before the first retry. Replaces the subscriber's {@code retry-min}. */
   public TaskPolicy withRetryMin(Duration wait) {
-    return new TaskPolicy(maxAttempts, checkTime("retryMin", wait), retryMax, timeout, expires, missed, slots);
+    return new TaskPolicy(maxAttempts, checkTime("retryMin", wait), retryMax, timeout, expires, missed, slots, isUnique);
   }
 
   /** The longest wait before a retry. Replaces the subscriber's {@code retry-max}. */
   public TaskPolicy withRetryMax(Duration wait) {
-    return new TaskPolicy(maxAttempts, retryMin, checkTime("retryMax", wait), timeout, expires, missed, slots);
+    return new TaskPolicy(maxAttempts, retryMin, checkTime("retryMax", wait), timeout, expires, missed, slots, isUnique);
   }
 
   /** A job that runs for longer is interrupted, which costs an attempt. Replaces the subscriber's {@code max-run-time}. */
   public TaskPolicy withTimeout(Duration limit) {
-    return new TaskPolicy(maxAttempts, retryMin, retryMax, checkTime("timeout", limit), expires, missed, slots);
+    return new TaskPolicy(maxAttempts, retryMin, retryMax, checkTime("timeout", limit), expires, missed, slots, isUnique);
   }
 
   /** A job that has been due for longer than this when it would start is skipped. */
   public TaskPolicy withExpires(Duration age) {
-    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, checkTime("expires", age), missed, slots);
+    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, checkTime("expires", age), missed, slots, isUnique);
   }
 
   /** The default is {@link Missed#RUN}. */
   public TaskPolicy withMissed(Missed choice) {
-    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, expires, Objects.requireNonNull(choice, "choice"), slots);
+    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, expires, Objects.requireNonNull(choice, "choice"), slots, isUnique);
   }
 
   /**
@@ -91,7 +93,20 @@ public final class TaskPolicy {
     if (count < 1 || count > Dispatcher.MAX_CONCURRENCY) {
       throw new IllegalArgumentException("a task has 1 to " + Dispatcher.MAX_CONCURRENCY + " slots, not " + count);
     }
-    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, expires, missed, OptionalInt.of(count));
+    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, expires, missed, OptionalInt.of(count), isUnique);
+  }
+
+  /**
+   * Makes the task's jobs {@link com.etao.hadoop.hbase.queue.tasks.JobOptions#setUnique unique}, unless a job's options say otherwise.
+   * Unlike the rest of the policy, this applies in the process that enqueues.
+   */
+  public TaskPolicy withUnique(boolean unique) {
+    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, expires, missed, slots, unique);
+  }
+
+  /** See {@link #withUnique}. */
+  public boolean isUnique() {
+    return isUnique;
   }
 
   /** Empty if the task shares the worker's slots. */

@@ -60,7 +60,7 @@ class TaskTransactionTest {
       connection.rollback();
       mail.enqueue(Mail.to("delay"), in(connection).setDelay(Duration.ofDays(366)));
       mail.enqueue(Mail.to("time"), in(connection).setDeliverAt(Instant.now().plus(Duration.ofDays(200))));
-      Job keyless = mail.enqueue(Mail.to("a"), in(connection));
+      Job keyless = mail.enqueue(Mail.to("a"), in(connection).setUnique(true));
       mail.enqueue(Mail.to("b"), in(connection).setKey(AWKWARD).setHeader("h", AWKWARD));
       ResultSet hours = sql.executeQuery(
           "SELECT string_agg(round(extract(epoch FROM deliver_at - now()) / 3600)::text, ' ' ORDER BY id) FROM hqueue_outbox.messages");
@@ -73,6 +73,7 @@ class TaskTransactionTest {
       assertEquals("{\"to\":\"a\"} {\"to\":\"b\"}", values(stored));
       assertEquals(List.of(keyless.getKey(), AWKWARD, AWKWARD),
           List.of(text(stored.get(0).getKey()), text(stored.get(1).getKey()), text(stored.get(1).getHeaders().get("h"))));
+      assertEquals(keyless.getKey(), "hq-unique-" + text(stored.get(0).getHeaders().get("hq-unique")));
       assertNull(keyless.getReceipt());
       checkBulkStatements(tasks, mail, connection);
     }

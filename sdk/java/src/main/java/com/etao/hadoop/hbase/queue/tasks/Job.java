@@ -1,27 +1,25 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import com.etao.hadoop.hbase.queue.Explanation;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.JobPut;
 import com.etao.hadoop.hbase.queue.Message;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
 import com.etao.hadoop.hbase.queue.PutResult;
-import java.security.MessageDigest;
-import java.security.NoSuchAlgorithmException;
 import java.sql.Connection;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Collections;
 import java.util.Map;
 import java.util.UUID;
 
 /** One call of a task, from {@link Task#enqueue} or {@link Task#job}. An option that was not set is null. */
 public final class Job {
+  static final String UNIQUE_HEADER = "hq-unique";
   /** Tells a broker that a job has no key. */
   private static final String INVENTED_KEY_PREFIX = "hq-any-";
-  /** Every SDK derives the same key from an idempotency key. */
-  private static final int DIGEST_BYTES = 16;
+  /** Gives equal jobs without a key the same partition and lane. */
+  private static final String UNIQUE_KEY_PREFIX = "hq-unique-";
 
   final Task<?> task;
   final JobOptions options;
@@ -34,38 +32,30 @@ public final class Job {
   Job(Task<?> task, byte[] json, JobOptions given) {
     this.task = task;
     options = given.copy();
-    options.check();
+    options.check(task.policy);
+    String hash = isUnique() ? JobHashes.ofUnique(task.getName(), options.key, json, options.headers) : null;
     if (options.name != null) {
       key = Limits.keyOfNamed(options.name, options.key);
     } else if (options.key != null) {
       key = options.key;
+    } else if (hash != null) {
+      key = UNIQUE_KEY_PREFIX + hash;
     } else {
-      key = INVENTED_KEY_PREFIX + (options.idempotencyKey == null ? UUID.randomUUID() : digest(options.idempotencyKey));
+      key = INVENTED_KEY_PREFIX + (options.idempotencyKey == null ? UUID.randomUUID() : JobHashes.ofIdempotencyKey(options.idempotencyKey));
     }
     Message built = new Message(task.getName(), options.idempotencyKey == null ? json : JsonTokens.sortMembers(json));
     for (Map.Entry<String, String> header : options.headers.entrySet()) {
       built = built.withHeader(header.getKey(), header.getValue());
     }
+    if (hash != null) {
+      built = built.withHeader(UNIQUE_HEADER, hash);
+    }
     message = built.withKey(key);
   }
 
-  private static String digest(String text) {
-    byte[] hash;
-    try {
-      hash = MessageDigest.getInstance("SHA-256").digest(text.getBytes(UTF_8));
-    } catch (NoSuchAlgorithmException error) {
-      throw new IllegalStateException("every JVM must have SHA-256", error);
-    }
-    StringBuilder hex = new StringBuilder();
-    for (int index = 0; index < DIGEST_BYTES; index++) {
-      hex.append(Character.forDigit((hash[index] >> 4) & 0xf, 16));
-      hex.append(Character.forDigit(hash[index] & 0xf, 16));
-    }
-    return hex.toString();
-  }
-
   JobPut toPut() {
-    return new JobPut(message, options.toPutOptions(), options.key == null && options.name == null && options.idempotencyKey == null);
+    boolean hasRandomKey = options.key == null && options.name == null && options.idempotencyKey == null && !isUnique();
+    return new JobPut(message, options.toPutOptions(), hasRandomKey);
   }
 
   /** The name of its task. */
@@ -78,9 +68,19 @@ public final class Job {
     return message;
   }
 
-  /** The key that was given, or else the job's name, or else an invented one that starts with {@code hq-any-}. */
+  /** The key that was given, or else the job's name, or else an invented one that starts with {@code hq-unique-} or {@code hq-any-}. */
   public String getKey() {
     return key;
+  }
+
+  /** The headers from {@link JobOptions#setHeader}, without those that the SDK adds to the message. Never null. */
+  public Map<String, String> getHeaders() {
+    return Collections.unmodifiableMap(options.headers);
+  }
+
+  /** Whether the job is {@link JobOptions#setUnique unique}, by its own option or by its task's policy. */
+  public boolean isUnique() {
+    return options.isUnique(task.policy);
   }
 
   /** See {@link JobOptions#setName}. */

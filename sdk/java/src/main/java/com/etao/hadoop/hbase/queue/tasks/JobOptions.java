@@ -4,6 +4,7 @@ import static com.etao.hadoop.hbase.queue.tasks.Limits.require;
 
 import com.etao.hadoop.hbase.queue.PutOptions;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
+import com.etao.hadoop.hbase.queue.TaskPolicy;
 import java.sql.Connection;
 import java.time.Duration;
 import java.time.Instant;
@@ -26,6 +27,8 @@ public final class JobOptions {
   Duration every;
   String idempotencyKey;
   Connection transaction;
+  /** Null if the task's policy decides. */
+  Boolean unique;
   final Map<String, String> headers = new LinkedHashMap<>();
 
   /**
@@ -115,6 +118,22 @@ public final class JobOptions {
     return this;
   }
 
+  /**
+   * A unique job is skipped, with the reason {@code duplicate}, if an equal job has started after it was stored and has succeeded. Unique jobs
+   * are equal if they have the same task, key, argument and headers, apart from tracing headers. Equal jobs never run at the same time.
+   *
+   * <p>Every enqueue is stored, and has its own id. This overrides the task's {@link TaskPolicy#withUnique policy}, and excludes a name and a
+   * schedule. The order of an array matters, so use a list or a sorted set instead of {@code Set.of}.
+   */
+  public JobOptions setUnique(boolean unique) {
+    this.unique = unique;
+    return this;
+  }
+
+  boolean isUnique(TaskPolicy policy) {
+    return unique == null ? policy.isUnique() : unique;
+  }
+
   boolean isSchedule() {
     return cron != null || every != null;
   }
@@ -124,8 +143,12 @@ public final class JobOptions {
   }
 
   /** Refuses options that do not fit together. */
-  void check() {
+  void check(TaskPolicy policy) {
     boolean isNamed = name != null || isSchedule();
+    if (isNamed && isUnique(policy)) {
+      String remedy = unique == null ? ", and this task's jobs are unique by default: call setUnique(false) on the options" : "";
+      throw new IllegalArgumentException("a unique job cannot have a name or a schedule" + remedy);
+    }
     require(idempotencyKey == null || (!isNamed && transaction == null), "an idempotency key excludes a name, a schedule and a transaction");
     require(transaction == null || !isNamed, "a transaction excludes a name and a schedule");
     require(delay == null || deliverAt == null, "a delay and a time cannot be combined");
@@ -146,6 +169,7 @@ public final class JobOptions {
     copy.every = every;
     copy.idempotencyKey = idempotencyKey;
     copy.transaction = transaction;
+    copy.unique = unique;
     copy.headers.putAll(headers);
     return copy;
   }

@@ -4,7 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Collections;
+import java.util.Comparator;
 import java.util.Deque;
 import java.util.List;
 
@@ -48,11 +48,23 @@ final class JsonTokens {
 
   /** Sorts the members of every object. The order of a {@code Map.of}, or of a class's getters, differs from one process to the next. */
   static byte[] sortMembers(byte[] json) {
+    return joinSorted(of(json), Comparator.naturalOrder()).getBytes(UTF_8);
+  }
+
+  /** The form that every SDK hashes: members sorted by name, and no optional space or escape. Numbers stay as they are written. */
+  static String canonical(byte[] json) {
+    List<String> tokens = of(json);
+    tokens.replaceAll(token -> token.indexOf('\\') < 0 ? token : JsonStrings.quote(JsonStrings.unquote(token)));
+    return joinSorted(tokens, Comparator.comparing(JsonStrings::unquote, JsonStrings::compare));
+  }
+
+  /** {@code order} compares whole members, such as {@code "a":1}. */
+  private static String joinSorted(List<String> tokens, Comparator<String> order) {
     // For each open object or array: its finished items, and the text that precedes its bracket in the enclosing item.
     Deque<List<String>> items = new ArrayDeque<>();
     Deque<StringBuilder> prefixes = new ArrayDeque<>();
     StringBuilder item = new StringBuilder();
-    for (String token : of(json)) {
+    for (String token : tokens) {
       if (token.equals("{") || token.equals("[")) {
         items.push(new ArrayList<>());
         prefixes.push(item.append(token));
@@ -64,13 +76,13 @@ final class JsonTokens {
         List<String> finished = items.pop();
         finished.add(item.toString());
         if (token.equals("}")) {
-          Collections.sort(finished);
+          finished.sort(order);
         }
         item = prefixes.pop().append(String.join(",", finished)).append(token);
       } else {
         item.append(token);
       }
     }
-    return item.toString().getBytes(UTF_8);
+    return item.toString();
   }
 }

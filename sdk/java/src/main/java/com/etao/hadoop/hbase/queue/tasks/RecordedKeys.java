@@ -7,16 +7,9 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.regex.Pattern;
 
 /** The idempotency keys of a recording. It compares a repeat with the first job as a broker does, but never forgets a key. */
 final class RecordedKeys {
-  /** A repeat may change these. */
-  private static final Pattern TRACING_HEADER = Pattern.compile(
-      "traceparent|tracestate|baggage|sentry-trace|b3|uber-trace-id|x-amzn-trace-id|x-cloud-trace-context|grpc-trace-bin|newrelic"
-          + "|elastic-apm-traceparent|sw8|(x-b3|x-datadog|uberctx|ot-tracer|ot-baggage|x-instana|sw8)-.*",
-      Pattern.CASE_INSENSITIVE | Pattern.DOTALL);
-
   private final Map<List<Object>, List<Object>> contentByScope = new HashMap<>();
   private final Map<List<Object>, String> idByScope = new HashMap<>();
 
@@ -25,10 +18,10 @@ final class RecordedKeys {
     long delayMs = job.getDelay() == null ? 0 : job.getDelay().toMillis();
     long deliverAtMs = job.getDeliverAt() == null ? 0 : job.getDeliverAt().toEpochMilli();
     Map<String, String> headers = new HashMap<>(job.options.headers);
-    headers.keySet().removeIf(name -> name.equals("hq-key") || TRACING_HEADER.matcher(name).matches());
+    headers.keySet().removeIf(name -> name.equals("hq-key") || Tracing.isHeader(name));
     // A broker keeps the keys of each partition apart, and also those of delayed jobs.
     List<Object> scope = Arrays.asList(job.getIdempotencyKey(), job.getKey(), delayMs != 0 || deliverAtMs != 0);
-    List<Object> content = Arrays.asList(job.getTask(), ByteBuffer.wrap(job.getMessage().getValue()), headers, delayMs, deliverAtMs);
+    List<Object> content = Arrays.asList(job.getTask(), ByteBuffer.wrap(job.getMessage().getValue()), headers, job.isUnique(), delayMs, deliverAtMs);
     List<Object> original = contentByScope.putIfAbsent(scope, content);
     if (original != null && !original.equals(content)) {
       throw JobSender.invalid("the idempotency key " + job.getIdempotencyKey() + " was already used for different content");

@@ -1,5 +1,7 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.JobSender;
@@ -77,24 +79,12 @@ final class SqlOutbox {
 
   private static String headers(Job job) {
     StringJoiner object = new StringJoiner(",", "{", "}");
-    for (Map.Entry<String, String> header : job.options.headers.entrySet()) {
-      // The job's key replaces this header, as it does in any other enqueue.
+    for (Map.Entry<String, byte[]> header : job.getMessage().getHeaders().entrySet()) {
+      // The key is a parameter of its own.
       if (!header.getKey().equals("hq-key")) {
-        object.add(quote(header.getKey()) + ":" + quote(header.getValue()));
+        object.add(JsonStrings.quote(header.getKey()) + ":" + JsonStrings.quote(new String(header.getValue(), UTF_8)));
       }
     }
     return object.toString();
-  }
-
-  private static String quote(String text) {
-    StringBuilder json = new StringBuilder("\"");
-    for (char character : text.toCharArray()) {
-      if (character < ' ' || character == '"' || character == '\\') {
-        json.append(String.format("\\u%04x", (int) character));
-      } else {
-        json.append(character);
-      }
-    }
-    return json.append('"').toString();
   }
 }
