@@ -28,6 +28,8 @@ final class Connection implements Caller, AutoCloseable {
   private static final long TRUSTED_MS = 20;
   /** A load balancer may silently forget a connection, so one that has been idle for this long must answer a ping within as long. */
   static final long IDLE_MS = 2000;
+  /** A platform thread does not notice an interrupt while it reads, so a long wait checks this often. Nobody perceives a shorter delay. */
+  private static final int INTERRUPT_CHECK_MS = 100;
   private static final Log LOG = new Log(Connection.class);
 
   final String address;
@@ -155,6 +157,44 @@ final class Connection implements Caller, AutoCloseable {
       frames.write(encoder);
       return encoder;
     } catch (TException error) {
+      throw lost(error);
+    }
+  }
+
+  /** Waits up to this long for the first byte of a reply. An interrupt ends the wait, and so does the close of the pool. */
+  void awaitReply(long limitMs, Brokers pool) throws HQueueException {
+    long deadlineMs = Threads.nowMs() + limitMs;
+    beginWait();
+    try {
+      while (!Thread.currentThread().isInterrupted()) {
+        if (replyBegins()) {
+          return;
+        } else if (Threads.nowMs() >= deadlineMs) {
+          throw timedOut(limitMs, null);
+        }
+        pool.checkOpen();
+      }
+      throw HQueueException.interrupted(null);
+    } catch (HQueueException error) {
+      // The next call would read this reply.
+      close();
+      // The interrupt of a virtual thread closes its socket, which is no fault of the broker.
+      throw Thread.currentThread().isInterrupted() ? HQueueException.interrupted(null) : error;
+    } finally {
+      endWait();
+    }
+  }
+
+  private boolean replyBegins() throws HQueueException {
+    try {
+      tcp.setSoTimeout(INTERRUPT_CHECK_MS);
+      in.mark(1);
+      in.readByte();
+      in.reset();
+      return true;
+    } catch (SocketTimeoutException silent) {
+      return false;
+    } catch (IOException error) {
       throw lost(error);
     }
   }

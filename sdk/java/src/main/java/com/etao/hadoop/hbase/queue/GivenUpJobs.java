@@ -37,7 +37,7 @@ final class GivenUpJobs {
     long runningMs = Threads.nowMs() - push.sinceMs;
     Message job = push.current();
     String task = push.currentTask();
-    if (isCancelled && push.isLastAttempt && limits.isReached(task, runningMs)) {
+    if (isCancelled && push.job.isLastAttempt && limits.isReached(task, runningMs)) {
       LOG.error("{}: a job was given up on its last attempt after {} ms: task {}, partition {}, id {} (job {})",
           label, runningMs, task, push.partition, job.getId(), job.jobId());
     } else {

@@ -4,7 +4,6 @@ import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
-import org.apache.thrift.TException;
 
 /**
  * Stores the jobs of one queue. Unlike a {@link Producer}, it holds only jobs whose callers are waiting, so it has nothing to flush, log or
@@ -95,7 +94,11 @@ public final class JobSender {
 
   /** Repeats a lookup, a cancellation or a status call during an outage. If a try may have taken effect, it throws the error of that try. */
   public <T> T retry(Try<T> call) throws HQueueException {
-    long deadlineMs = Threads.nowMs() + retryForMs;
+    return retry(retryForMs, call);
+  }
+
+  <T> T retry(int forMs, Try<T> call) throws HQueueException {
+    long deadlineMs = Threads.nowMs() + forMs;
     HQueueException uncertain = null;
     int silences = 0;
     for (int failures = 0;; failures++) {
@@ -118,15 +121,6 @@ public final class JobSender {
     }
   }
 
-  /** Makes one try to cancel a job, and returns whether the broker has applied that. */
-  public boolean cancelJob(String jobId, String subscriber, int patienceMs) throws HQueueException {
-    return queue.brokers.callAtMostOnce(0, patienceMs, "cancelJob",
-        out -> out.string(FieldIds.CANCEL_JOB_ARGS_QUEUE_NAME, queue.name)
-            .string(FieldIds.CANCEL_JOB_ARGS_JOB_ID, jobId)
-            .string(FieldIds.CANCEL_JOB_ARGS_SUBSCRIBER, subscriber),
-        JobSender::readApplied);
-  }
-
   /** Describes the stored rule of a task's schedule. The result is empty if that is the given rule, whose absent parts are null. */
   public String compareSchedule(String task, String cron, String timeZone, Duration every) throws HQueueException {
     return queue.brokers.callAny("compareSchedule",
@@ -137,18 +131,6 @@ public final class JobSender {
             .string(FieldIds.COMPARE_SCHEDULE_ARGS_TIME_ZONE, timeZone == null ? "" : timeZone)
             .i64(FieldIds.COMPARE_SCHEDULE_ARGS_EVERY_MS, every == null ? 0 : every.toMillis()),
         Decoder::string);
-  }
-
-  private static boolean readApplied(Decoder in) throws TException {
-    boolean isApplied = false;
-    while (in.nextField()) {
-      if (in.field() == FieldIds.JOB_CHANGE_APPLIED) {
-        isApplied = in.bool();
-      } else {
-        in.skip();
-      }
-    }
-    return isApplied;
   }
 
   /** The pause after a number of consecutive failures. */

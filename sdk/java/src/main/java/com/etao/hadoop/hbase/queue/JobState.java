@@ -7,4 +7,6 @@ final class JobState {
   volatile boolean isStopping;
   /** True unless the broker says otherwise. */
   boolean mayHaveRun = true;
+  /** A failure is final. The broker says so only to a worker that runs tasks. */
+  boolean isLastAttempt;
 }

@@ -5,6 +5,7 @@ import org.apache.thrift.TException;
 
 /** What has become of a job, or of any other message, as the broker reports it. A value that does not apply is null. */
 public final class JobStatus {
+  String jobId;
   private String state;
   private String reason;
   private int attempts;
@@ -74,6 +75,7 @@ public final class JobStatus {
     JobStatus status = new JobStatus();
     while (in.nextField()) {
       switch (in.field()) {
+        case FieldIds.JOB_STATUS_JOB_ID: status.jobId = in.string(); break;
         case FieldIds.JOB_STATUS_STATE: status.state = in.string(); break;
         case FieldIds.JOB_STATUS_REASON: status.reason = in.string(); break;
         case FieldIds.JOB_STATUS_ATTEMPTS: status.attempts = in.i32(); break;

@@ -113,6 +113,23 @@ public final class Message {
   }
 
   /**
+   * Whether the job becomes a dead letter if this attempt fails or times out. It is always false outside the handler of a task.
+   * A job can also end without such a run, for example if it is rejected or cancelled.
+   */
+  public boolean isLastAttempt() {
+    return job != null && job.isLastAttempt;
+  }
+
+  /** For unit tests: returns a copy that a handler sees as this attempt. */
+  public Message withAttempt(int number, boolean isLast) {
+    Message copy = new Message(topic, value, headers, partition, id);
+    copy.attempt = number;
+    copy.job = new JobState();
+    copy.job.isLastAttempt = isLast;
+    return copy;
+  }
+
+  /**
    * Whether this message may have run before, for example on a worker that crashed, which need not count as an attempt. It can be true for
    * a first run, and always is for a message that was not pushed.
    */

@@ -45,8 +45,6 @@ final class Push {
   /** Its listener takes all messages at once. */
   boolean isBatch;
   boolean runsTasks;
-  /** A failure is final. The broker says so only to a worker that runs tasks. */
-  boolean isLastAttempt;
   boolean isStarted;
   boolean isSlow;
   boolean isGivenBack;
@@ -78,7 +76,7 @@ final class Push {
         case FieldIds.PUSH_ATTEMPT: attempt = in.i32(); break;
         case FieldIds.PUSH_ORDERING: push.ordering = in.string(); break;
         case FieldIds.PUSH_MESSAGES: push.messages = in.list(Message::read); break;
-        case FieldIds.PUSH_LAST_ATTEMPT: push.isLastAttempt = in.bool(); break;
+        case FieldIds.PUSH_LAST_ATTEMPT: push.job.isLastAttempt = in.bool(); break;
         case FieldIds.PUSH_EPOCH: push.epoch = in.i64(); break;
         case FieldIds.PUSH_MAY_HAVE_RUN: push.job.mayHaveRun = in.bool(); break;
         default: in.skip();
@@ -241,7 +239,7 @@ final class Push {
       return;
     }
     failure = FAILED;
-    if (isLastAttempt) {
+    if (job.isLastAttempt) {
       FINAL_FAILURES.error(FAILED_FOR_GOOD, currentTask(), partition, current().getId(), current().jobId(), reason);
     }
   }
@@ -266,7 +264,7 @@ final class Push {
 
   private void logFailure(Throwable error) {
     Message failed = messages.get(consumed);
-    if (runsTasks && !job.isAbandoned && (failure == REJECTED || isLastAttempt)) {
+    if (runsTasks && !job.isAbandoned && (failure == REJECTED || job.isLastAttempt)) {
       FINAL_FAILURES.errorOnThisThread(FAILED_FOR_GOOD, currentTask(), partition, failed.getId(), failed.jobId(), reason, error);
     } else {
       LOG.warn("the listener failed on partition {}, id {} (job {})", partition, failed.getId(), failed.jobId(), error);

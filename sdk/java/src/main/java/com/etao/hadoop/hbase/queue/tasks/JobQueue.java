@@ -3,8 +3,8 @@ package com.etao.hadoop.hbase.queue.tasks;
 import com.etao.hadoop.hbase.queue.HQueueClient;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.JobControl;
 import com.etao.hadoop.hbase.queue.JobSender;
-import com.etao.hadoop.hbase.queue.JobStatus;
 import com.etao.hadoop.hbase.queue.Queue;
 import java.time.Duration;
 
@@ -67,12 +67,8 @@ final class JobQueue {
     });
   }
 
-  boolean cancelJob(String jobId) throws HQueueException {
-    return sender().retry(patienceMs -> sender().cancelJob(jobId, SUBSCRIBER, patienceMs));
-  }
-
-  JobStatus status(String jobId) throws HQueueException {
-    return sender().retry(patienceMs -> sender().open(patienceMs).getJobStatus(jobId, SUBSCRIBER));
+  JobControl control() throws HQueueException {
+    return new JobControl(sender(), SUBSCRIBER);
   }
 
   <T> T creatingIfMissing(JobSender.Try<T> call) throws HQueueException {

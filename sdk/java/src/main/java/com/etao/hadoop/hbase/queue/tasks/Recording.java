@@ -18,6 +18,9 @@ import java.util.Map;
  *
  * <p>After {@link Tasks#cancelJob}, the job's status is {@code skipped} with the reason {@code cancelled}. Every other status is {@code unknown}.
  * For an id that was not recorded, {@code cancelJob} returns false.
+ *
+ * <p>No job is queued or run, so equal unique jobs are all recorded, {@link Tasks#counts} are zero, and {@link Tasks#jobs} are empty.
+ * {@link Tasks#awaitJob} returns the status at once, {@link Tasks#retryJob} returns false, and a pause does nothing.
  */
 public final class Recording implements AutoCloseable {
   /** Starts the placeholder that a recorded job has as its id. */

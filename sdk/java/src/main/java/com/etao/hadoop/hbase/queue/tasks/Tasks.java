@@ -1,16 +1,22 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.JobCounts;
 import com.etao.hadoop.hbase.queue.JobStatus;
+import com.etao.hadoop.hbase.queue.ListedJob;
 import com.etao.hadoop.hbase.queue.TaskPolicy;
 import java.io.Closeable;
+import java.io.UncheckedIOException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.stream.Stream;
 
 /**
  * The tasks of one queue. Define them here, enqueue them with {@link Task#enqueue}, and run them with a {@link Worker}. Thread-safe.
@@ -113,7 +119,7 @@ public final class Tasks implements Closeable {
 
   /**
    * Cancels an unfinished job by its {@link Job#jobId id}, and interrupts it if it is running. It retries as an enqueue does.
-   * A scheduled job needs the produce grant, and one that is due the consume grant.
+   * It needs the operate grant. For a scheduled job the produce grant is enough, and for one that is due the consume grant.
    *
    * @return true if the job is {@code skipped} with the reason {@code cancelled}, and does not start again. A repeated call is true too.
    *     False if the job has finished in another way, or is unknown.
@@ -124,7 +130,7 @@ public final class Tasks implements Closeable {
   public boolean cancelJob(String jobId) throws HQueueException {
     Limits.checkJobId(jobId);
     Recording current = recording.get();
-    return current != null ? current.cancelJob(jobId) : queue.cancelJob(jobId);
+    return current != null ? current.cancelJob(jobId) : queue.control().cancel(jobId);
   }
 
   /** Like {@link #cancel(String, String)}, for a job that was enqueued without a key. */
@@ -154,7 +160,93 @@ public final class Tasks implements Closeable {
   public JobStatus status(String jobId) throws HQueueException {
     Limits.checkJobId(jobId);
     Recording current = recording.get();
-    return current != null ? current.status(jobId) : queue.status(jobId);
+    return current != null ? current.status(jobId) : queue.control().status(jobId);
+  }
+
+  /**
+   * Waits until a job is no longer scheduled, queued, running or retrying, and returns its status. The job need not have succeeded.
+   * Each waiting thread occupies a connection. During an outage it retries as an enqueue does, but not beyond the timeout.
+   *
+   * @throws TimeoutException if the job has not ended in time. The job is not cancelled.
+   * @throws IllegalArgumentException if the id is null or empty, or the timeout is negative
+   */
+  public JobStatus awaitJob(String jobId, Duration timeout) throws HQueueException, InterruptedException, TimeoutException {
+    Limits.checkJobId(jobId);
+    Limits.require(!timeout.isNegative(), "the timeout is negative: " + timeout);
+    Recording current = recording.get();
+    return current != null ? current.status(jobId) : queue.control().await(jobId, timeout);
+  }
+
+  /**
+   * Gives a dead job new attempts, or runs a scheduled or retrying one now. It needs the operate grant.
+   *
+   * @return false if the job has ended in another way, or is unknown. True if it is queued or running, which changes nothing.
+   * @throws HQueueException also after a lost reply, because a repeat could retry a job that has died again.
+   *     See {@link HQueueException#mayHaveTakenEffect}.
+   */
+  public boolean retryJob(String jobId) throws HQueueException {
+    Limits.checkJobId(jobId);
+    return !isRecording() && queue.control().retry(jobId);
+  }
+
+  /** Counts the jobs of all tasks, and retries as an enqueue does. */
+  public JobCounts counts() throws HQueueException {
+    return isRecording() ? JobCounts.zero(false) : queue.control().count(null);
+  }
+
+  /** Counts the jobs of the task with this name, which need not be defined here. */
+  public JobCounts counts(String task) throws HQueueException {
+    Limits.checkName(task);
+    return isRecording() ? JobCounts.zero(true) : queue.control().count(task);
+  }
+
+  /** Like {@link #jobs(String, String, String)}, for all tasks and keys. */
+  public Stream<ListedJob> jobs(String state) throws HQueueException {
+    return jobs(state, null, null);
+  }
+
+  /** Like {@link #jobs(String, String, String)}, for all keys. */
+  public Stream<ListedJob> jobs(String state, String task) throws HQueueException {
+    return jobs(state, task, null);
+  }
+
+  /**
+   * Lists the jobs in one state. Those that have ended come newest first, and the others oldest first. The stream fetches pages as it is
+   * consumed, and need not be closed. If that fails, it throws an {@link UncheckedIOException} whose cause is the {@link HQueueException}.
+   *
+   * @param state any {@link JobStatus#getState state} but {@code unknown}
+   * @param task the name of a task, or null for all
+   * @param key null for all. An empty key selects the jobs that have none.
+   */
+  public Stream<ListedJob> jobs(String state, String task, String key) throws HQueueException {
+    Objects.requireNonNull(state, "state");
+    return isRecording() ? Stream.empty() : queue.control().list(state, task, key);
+  }
+
+  /** Stops every worker of the queue from starting jobs, until {@link #unpause()}. Running jobs finish. It needs the operate grant. */
+  public void pause() throws HQueueException {
+    setPaused(null, true);
+  }
+
+  /** Like {@link #pause()}, for the task with this name. Only {@link #unpause(String)} ends this pause. */
+  public void pause(String task) throws HQueueException {
+    setPaused(Limits.checkName(task), true);
+  }
+
+  /** Ends {@link #pause()}. Tasks that were paused by name stay paused. */
+  public void unpause() throws HQueueException {
+    setPaused(null, false);
+  }
+
+  /** Ends {@link #pause(String)}. */
+  public void unpause(String task) throws HQueueException {
+    setPaused(Limits.checkName(task), false);
+  }
+
+  private void setPaused(String task, boolean isPaused) throws HQueueException {
+    if (!isRecording()) {
+      queue.control().setPaused(task, isPaused);
+    }
   }
 
   /** Returns a new worker, which has no handlers and has not been started. */

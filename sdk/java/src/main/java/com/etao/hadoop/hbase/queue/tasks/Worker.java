@@ -3,11 +3,13 @@ package com.etao.hadoop.hbase.queue.tasks;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueSubscriber;
 import com.etao.hadoop.hbase.queue.HQueueSubscriber.State;
+import com.etao.hadoop.hbase.queue.Message;
 import com.etao.hadoop.hbase.queue.Subscription;
 import java.io.UncheckedIOException;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.Objects;
+import java.util.OptionalInt;
 
 /**
  * Runs jobs, as the subscriber {@code tasks}. Get one from {@link Tasks#worker}, give it handlers, and then call {@link #run} or
@@ -124,12 +126,18 @@ public final class Worker implements AutoCloseable {
 
   /**
    * For unit tests: runs one job on this thread, without a broker. The argument goes through JSON and the hook, and this is attempt 1.
+   * That is the last one only if the task's policy allows no more.
    *
    * @throws Exception whatever the job throws
    */
   public <T> void call(Task<T> task, T argument) throws Exception {
+    call(task, argument, 1, task.policy.getMaxAttempts().equals(OptionalInt.of(1)));
+  }
+
+  /** Like {@link #call(Task, Object)}, with the values of {@link Message#getAttempt} and {@link Message#isLastAttempt}. */
+  public <T> void call(Task<T> task, T argument, int attempt, boolean isLastAttempt) throws Exception {
     Limits.require(handlers.has(own(task).getName()), "task " + task.getName() + " has no handler");
-    handlers.onMessage(task.job(argument).getMessage());
+    handlers.onMessage(task.job(argument).getMessage().withAttempt(attempt, isLastAttempt));
   }
 
   /** For health checks. It is {@link State#CONNECTING} until the worker has reached the broker. */
