@@ -266,6 +266,9 @@ public class Adapter {
       case "until": awaitGate(value, message, parts[1]); break;
       case "hang": hang(parts[1]); break;
       case "show": print("may-have-run", value, message.mayHaveRun()); break;
+      case "last":
+        print("last-attempt", value, message.isLastAttempt());
+        throw new IOException("failed " + script[0]);
       case "id": print("job-id", value, message.jobId()); break;
       case "reject": throw new RejectException("rejected " + script[0]);
       default: Thread.sleep(Long.parseLong(parts[1]));

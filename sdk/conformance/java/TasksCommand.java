@@ -1,6 +1,8 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.JobCounts;
+import com.etao.hadoop.hbase.queue.ListedJob;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
 import com.etao.hadoop.hbase.queue.TaskPolicy;
 import com.etao.hadoop.hbase.queue.tasks.EnqueueManyException;
@@ -13,6 +15,7 @@ import com.etao.hadoop.hbase.queue.tasks.Tasks;
 import com.etao.hadoop.hbase.queue.tasks.TasksBuilder;
 import com.etao.hadoop.hbase.queue.tasks.Worker;
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.math.BigInteger;
 import java.nio.file.Files;
 import java.nio.file.Paths;
@@ -24,6 +27,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.TimeoutException;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
@@ -31,7 +35,7 @@ import java.util.stream.Stream;
 
 /** The command {@code tasks}. A task's argument is its script, which is empty if the job has none. */
 final class TasksCommand {
-  /** The suite's scripts need no escapes, so the adapter needs no JSON library. */
+  /** The scripts that the suite runs need no escapes, so the adapter needs no JSON library. */
   private static final Pattern ARGUMENT = Pattern.compile("\\{\\s*(?:\"script\":\\s*\"([^\"]*)\")?\\s*}");
 
   private final Tasks tasks;
@@ -78,6 +82,7 @@ final class TasksCommand {
         case "slots": policy = policy.withSlots(Integer.parseInt(option[1])); break;
         case "missed": policy = policy.withMissed(TaskPolicy.Missed.valueOf(option[1].toUpperCase(Locale.ROOT))); break;
         case "every": every = millis(option[1]); break;
+        case "unique": policy = policy.withUnique(true); break;
         case "untyped": isUntyped = true; break;
         case "enqueue-only": hasHandler = false; break;
         default: throw new IllegalArgumentException("unknown option " + option[0]);
@@ -104,6 +109,11 @@ final class TasksCommand {
       } catch (HQueueException | IllegalArgumentException error) {
         System.err.println(error);
         Adapter.print("raise", line.startsWith("enqueue") ? outcome(error) : code(error));
+      } catch (UncheckedIOException error) {
+        System.err.println(error);
+        Adapter.print("raise", code(error.getCause()));
+      } catch (TimeoutException error) {
+        Adapter.print("raise", "TIMEOUT");
       } catch (EnqueueManyException error) {
         Adapter.print("taken", error.getTaken());
         for (EnqueueManyException.Failure failure : error.getFailures()) {
@@ -118,11 +128,17 @@ final class TasksCommand {
     Adapter.print("closed");
   }
 
-  private Object call(String[] words) throws IOException, InterruptedException {
+  private Object call(String[] words) throws IOException, InterruptedException, TimeoutException {
     switch (words[0]) {
       case "enqueue": return enqueue(Arrays.copyOfRange(words, 1, words.length));
       case "enqueue-id": return enqueueForId(Arrays.copyOfRange(words, 1, words.length));
       case "status": return Adapter.describe(tasks.status(words[1]));
+      case "wait": return Adapter.describe(tasks.awaitJob(words[1], millis(words[2])));
+      case "counts": return describe(words.length > 1 ? tasks.counts(words[1]) : tasks.counts());
+      case "jobs": return printJobs(words);
+      case "retry-job": return tasks.retryJob(words[1]);
+      case "pause": pause(words); break;
+      case "unpause": unpause(words); break;
       case "together": enqueueTogether(Files.readAllLines(Paths.get(words[1]))); break;
       case "in-order": enqueueInOrder(Files.readAllLines(Paths.get(words[1]))); break;
       case "record": tasks.record(); break;
@@ -142,6 +158,37 @@ final class TasksCommand {
       default: throw new IllegalArgumentException("unknown call " + words[0]);
     }
     return "";
+  }
+
+  private static String describe(JobCounts counts) {
+    Object scheduled = counts.getScheduled().isPresent() ? counts.getScheduled().getAsLong() : "-";
+    return Stream.of(scheduled, counts.getQueued(), counts.getRunning(), counts.getRetrying(), counts.getDead(), counts.isPaused())
+        .map(String::valueOf).collect(Collectors.joining(" "));
+  }
+
+  private int printJobs(String[] words) throws HQueueException {
+    Map<String, String> selector = Arrays.stream(options(words, 2)).collect(Collectors.toMap(option -> option[0], option -> option[1]));
+    List<ListedJob> jobs = tasks.jobs(words[1], selector.get("task"), selector.get("key")).collect(Collectors.toList());
+    for (ListedJob job : jobs) {
+      Adapter.print("job", job.getJobId(), job.getTask(), Objects.toString(job.getKey(), "-"), job.getStatus().getState());
+    }
+    return jobs.size();
+  }
+
+  private void pause(String[] words) throws HQueueException {
+    if (words.length > 1) {
+      tasks.pause(words[1]);
+    } else {
+      tasks.pause();
+    }
+  }
+
+  private void unpause(String[] words) throws HQueueException {
+    if (words.length > 1) {
+      tasks.unpause(words[1]);
+    } else {
+      tasks.unpause();
+    }
   }
 
   private String enqueue(String[] job) throws HQueueException {
@@ -217,6 +264,7 @@ final class TasksCommand {
         case "every": job.setEvery(millis(option[1])); break;
         case "if-pending": job.setIfPending(IfPending.KEEP); break;
         case "idempotency": job.setIdempotencyKey(option[1]); break;
+        case "unique": job.setUnique(Boolean.parseBoolean(option[1])); break;
         case "transaction": job.setTransaction(option[1].equals("autocommit") ? FakeTransaction.AUTO_COMMIT : FakeTransaction.OPEN); break;
         case "header": job.setHeader(option[1], option[2]); break;
         default: throw new IllegalArgumentException("unknown option " + option[0]);
@@ -234,7 +282,8 @@ final class TasksCommand {
   }
 
   private static byte[] write(Object script) {
-    return (script.equals("") ? "{}" : "{\"script\":\"" + script + "\"}").getBytes(UTF_8);
+    String escaped = script.toString().replace("\\", "\\\\").replace("\"", "\\\"");
+    return (escaped.isEmpty() ? "{}" : "{\"script\":\"" + escaped + "\"}").getBytes(UTF_8);
   }
 
   private static Object read(byte[] json, Class<?> type) throws IOException {

@@ -72,6 +72,8 @@ class ManualTest {
         + "public static void statements() throws Exception {\n" + statements + "}\n"
         + "public static void tests() throws Exception { new JobsTest().sendsAMail(); OrdersTest test = new OrdersTest();\n"
         + "try (AutoCloseable broker = test.broker) { test.broker.start(); test.storesAnOrder(); } }\n"
+        + "public static void managing() throws Exception { try (Worker worker = Jobs.worker()) { worker.start();\n"
+        + "Digests.request(\"j@example.com\"); Admin.retryMails(Jobs.TASKS); Admin.sendAndWait(\"k@example.com\"); } }\n"
         + "public static void javadoc() throws Exception { Task<Mail> sendMail = Jobs.SEND_MAIL;\n"
         + "try (Queue orders = new HQueue(\"shop-orders\"); Tasks tasks = Jobs.TASKS) {\n" + javadocExamples() + "} } }";
     arguments.add(Files.writeString(directory.resolve("Manual.java"), manual).toString());
@@ -83,13 +85,13 @@ class ManualTest {
     compileExamples(directory);
     broker.run(blocks("java.md", "sh").get(0).trim().substring("hqueue ".length()).split(" "));
     String printed = outputOf(directory, loader -> {
-      for (String method : List.of("statements", "tests", "javadoc")) {
+      for (String method : List.of("statements", "tests", "managing", "javadoc")) {
         loader.loadClass("Manual").getMethod(method).invoke(null);
       }
     });
     for (String line : List.of("stored as ", "billing order 17, attempt 1", "mailing c@example.com", "8 partitions", "cancelled true true",
         "reporting order 18", "found order 18", "fetched order 18", "ACTIVE with a lag of 0", "reminder cancelled: true", "enqueued 2",
-        "duplicate: false", "offer cancelled: true")) {
+        "duplicate: false", "offer cancelled: true", "dead: 0", "the job has succeeded")) {
       assertTrue(printed.contains(line), printed);
     }
   }
