@@ -18,6 +18,11 @@ export function checkText(name: string, value: string): string {
   return value;
 }
 
+export function checkFlag(name: string, value = false): boolean {
+  if (typeof value !== "boolean") throw new TypeError(`${name} must be true or false`);
+  return value;
+}
+
 export function checkData(name: string, value: string | Uint8Array): string | Uint8Array {
   if (typeof value !== "string" && !ArrayBuffer.isView(value)) throw new TypeError(`${name} must be a string or a Uint8Array`);
   return value;

@@ -29,10 +29,12 @@ export type { MessageOptions, PutOptions, Receipt } from "./put";
 export type { Queue } from "./queue";
 export type { ScanOptions } from "./scan";
 export type { Explanation, Lag, Schedule, Standing } from "./status";
+export type { JobCounts, ListedJob, ListOptions, TaskCallOptions } from "./tasks/manager";
 export { EnqueueManyError, type JobFailure } from "./tasks/many";
 export type { Recording } from "./tasks/recording";
 export type {
   DeclaredTask,
+  DeclareOptions,
   EnqueueOptions,
   Job,
   JobOptions,

@@ -5,6 +5,7 @@ import * as F from "./fields";
 import type { CallOptions, Link } from "./net/link";
 import { dateOf } from "./put";
 import { resultOf } from "./wire/framing";
+import type { Struct } from "./wire/reader";
 import { Writer } from "./wire/writer";
 
 /** What has become of a job. `docs/job-rules.md` describes each state. */
@@ -49,7 +50,10 @@ export async function fetchJobStatus(link: Link, queue: string, jobId: string, o
     .data(F.GET_JOB_STATUS_ARGS_QUEUE_NAME, checkText("the name of a queue", queue))
     .data(F.GET_JOB_STATUS_ARGS_JOB_ID, jobId)
     .data(F.GET_JOB_STATUS_ARGS_SUBSCRIBER, options.subscriber === undefined ? "" : checkText("subscriber", options.subscriber));
-  const status = resultOf(await link.call("getJobStatus", args.finish(), true, options));
+  return decodeJobStatus(resultOf(await link.call("getJobStatus", args.finish(), true, options)));
+}
+
+export function decodeJobStatus(status: Struct): JobStatus {
   return {
     state: status.text(F.JOB_STATUS_STATE) as JobState,
     reason: status.text(F.JOB_STATUS_REASON),

@@ -29,6 +29,11 @@ export interface Message {
   /** Which attempt to deliver it this is, from 1. In a scan it is always 1. */
   readonly attempt: number;
   /**
+   * Whether the job becomes a dead letter if this attempt fails. It is false outside a task's handler.
+   * The SDK always sets it. A message that a test builds may leave it out.
+   */
+  readonly isLastAttempt?: boolean;
+  /**
    * Whether a handler may have run it before, even if this is its first attempt. It can be true for a first run.
    * The SDK always sets it, in a scan to false. A message that a test builds may leave it out.
    */
@@ -86,11 +91,12 @@ export class ReceivedMessage implements Message {
   readonly id: string;
   readonly jobId: string;
   readonly attempt: number;
+  readonly isLastAttempt: boolean;
   readonly mayHaveRun: boolean;
   readonly #message: Struct;
   #headers: Map<string, Buffer> | undefined;
 
-  constructor(message: Struct, partition: number, attempt: number, mayHaveRun = false) {
+  constructor(message: Struct, partition: number, attempt: number, mayHaveRun = false, isLastAttempt = false) {
     this.#message = message;
     this.topic = message.text(F.MESSAGE_TOPIC) ?? "";
     this.value = message.bytes(F.MESSAGE_VALUE) ?? Buffer.alloc(0);
@@ -100,6 +106,7 @@ export class ReceivedMessage implements Message {
     this.id = decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0";
     this.jobId = jobIdOf(this);
     this.attempt = attempt;
+    this.isLastAttempt = isLastAttempt;
     this.mayHaveRun = mayHaveRun;
   }
 

@@ -10,7 +10,8 @@ import type { CallOptions } from "./net/link";
 import type { ProducerOptions } from "./producer/producer";
 import type { MessageOptions, PutOptions } from "./put";
 import type { ScanOptions } from "./scan";
-import type { EnqueueOptions, JobOptions, ScheduleOptions, TaskOptions } from "./tasks/task";
+import type { ListOptions, TaskCallOptions } from "./tasks/manager";
+import type { DeclareOptions, EnqueueOptions, JobOptions, ScheduleOptions, TaskOptions } from "./tasks/task";
 import type { TasksOptions } from "./tasks/tasks";
 import type { SubscribeOptions, WorkerOptions } from "./worker/subscription";
 
@@ -18,6 +19,7 @@ import type { SubscribeOptions, WorkerOptions } from "./worker/subscription";
 type Names<Options> = Record<keyof Options, true>;
 
 const CALL: Names<CallOptions> = { signal: true, timeoutMs: true };
+const TASK_CALL: Names<TaskCallOptions> = { task: true, ...CALL };
 const QUEUE: Names<QueueOptions> = { partitions: true, ttlMs: true };
 const FILTER: Names<FilterOptions> = { topics: true, topicPrefixes: true, match: true, partitions: true };
 const SCHEDULE: Names<ScheduleOptions> = { cron: true, timeZone: true, everyMs: true };
@@ -32,8 +34,10 @@ const PUT = {
   ifPending: true,
   ...SCHEDULE,
 } as const;
-const JOB: Names<JobOptions> = { ...PUT, transaction: true };
+const JOB: Names<JobOptions> = { ...PUT, transaction: true, unique: true };
+const DECLARE: Names<DeclareOptions> = { unique: true };
 const TASK: Names<TaskOptions<never>> = {
+  ...DECLARE,
   attempts: true,
   retryMinMs: true,
   retryMaxMs: true,
@@ -71,6 +75,8 @@ const KNOWN = {
   cancel: CALL,
   cancelJob: CALL,
   close: CALL,
+  counts: TASK_CALL,
+  declare: DECLARE,
   enqueue: { ...JOB, ...CALL } satisfies Names<EnqueueOptions>,
   enqueueMany: CALL,
   enqueueManyWithIds: CALL,
@@ -79,9 +85,12 @@ const KNOWN = {
   flush: CALL,
   job: JOB,
   jobStatus: { subscriber: true, ...CALL } satisfies Names<JobStatusOptions>,
+  jobs: { ...TASK_CALL, key: true } satisfies Names<ListOptions>,
   lag: CALL,
+  pause: TASK_CALL,
   producer: { retryForMs: true, bufferBytes: true } satisfies Names<ProducerOptions>,
   put: { ...PUT, partition: true, ...CALL } satisfies Names<PutOptions>,
+  retryJob: CALL,
   run: WORKER,
   scan: { ...FILTER, start: true, stop: true, skipDamaged: true, ...CALL } satisfies Names<ScanOptions>,
   schedules: CALL,
@@ -90,6 +99,8 @@ const KNOWN = {
   subscribe: { ...WORKER, ...FILTER, start: true } satisfies Names<SubscribeOptions>,
   task: { ...TASK, ...SCHEDULE },
   tls: { caFile: true, certFile: true, keyFile: true } satisfies Names<TlsOptions>,
+  unpause: TASK_CALL,
+  wait: CALL,
 };
 
 /** An option that is undefined counts as absent. This allocates nothing, since it runs for every message. */

@@ -5,6 +5,7 @@ import { HQueueError } from "./errors";
 import type { Log } from "./log";
 import { Brokers, type Settings } from "./net/brokers";
 import { type CallOptions, Link } from "./net/link";
+import { WaitLinks } from "./net/wait-links";
 import { Pending } from "./pending";
 import { abortable, afterTimeout } from "./time";
 
@@ -28,6 +29,7 @@ export class Session {
   readonly queries: Link;
   /** For enqueues. They come from unrelated callers, so none may wait for the reply to another. */
   readonly jobs: Link;
+  readonly waits: WaitLinks;
   readonly enqueues = new Pending();
   readonly scans = new Set<Link>();
   readonly workers = new Set<OpenWorker>();
@@ -43,6 +45,7 @@ export class Session {
     this.puts = new Link(this.brokers);
     this.jobs = new Link(this.brokers, { reorders: true });
     this.queries = new Link(this.brokers);
+    this.waits = new WaitLinks(this.brokers);
   }
 
   /** Handlers may still send while the workers drain. */
@@ -86,6 +89,7 @@ export class Session {
     // An enqueue reports its own failure.
     await Promise.allSettled([abortable(this.enqueues.settled(), signal)]);
     for (const link of [this.puts, this.jobs, this.queries, ...this.scans]) link.close();
+    this.waits.destroy();
     const failure = [...drained, ...flushed].find((outcome) => outcome.status === "rejected");
     if (failure) throw signal.aborted ? signal.reason : failure.reason;
   }

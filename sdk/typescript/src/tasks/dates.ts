@@ -4,12 +4,10 @@
 // `[["due"],["lines","0","shippedAt"]]`. A job without dates has no such header.
 
 import { types } from "node:util";
-import type { Data, Message } from "../message";
+import type { Message } from "../message";
 import { isTree, type Tree } from "./inexact";
 
-const DATES_HEADER = "typescript-dates";
-
-type Headers = Readonly<Record<string, Data>> | undefined;
+export const DATES_HEADER = "typescript-dates";
 
 /** Finds the dates while `JSON.stringify` visits the arguments, so that it also sees those in the result of a `toJSON` method. */
 export class DateFinder {
@@ -32,13 +30,6 @@ export class DateFinder {
   get header(): string | undefined {
     return this.#paths.length > 0 ? `[${this.#paths.sort().join()}]` : undefined;
   }
-}
-
-/** Replaces the header that an application has copied from another job, because that one describes other arguments. */
-export function withDates(headers: Headers, dates: string | undefined): Headers {
-  if (dates !== undefined) return { ...headers, [DATES_HEADER]: dates };
-  if (!headers || !(DATES_HEADER in headers)) return headers;
-  return Object.fromEntries(Object.entries(headers).filter(([name]) => name !== DATES_HEADER));
 }
 
 /** Changes `args`. It skips a path that leads to no date, since an operator may have put the job again with another value. */

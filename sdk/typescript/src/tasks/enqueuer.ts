@@ -1,14 +1,13 @@
-// Directs enqueues, cancels and status calls to the brokers, to a transaction or to a recording.
+// Directs enqueues and the other calls about jobs to the brokers, to a transaction or to a recording.
 
-import { checkNumber } from "../check";
+import { checkData, checkNumber, checkText } from "../check";
 import { DEFAULT_TIMEOUT_MS } from "../client";
-import type { JobStatus } from "../job-status";
 import type { Data } from "../message";
 import type { CallOptions } from "../net/link";
-import { checkOptions } from "../options";
 import { Pending } from "../pending";
 import type { Receipt } from "../put";
 import type { EncodedArguments } from "./arguments";
+import type { ListOptions, Managing } from "./manager";
 import { Many } from "./many";
 import { putInOutbox } from "./outbox";
 import { errorOf, Outgoing } from "./outgoing";
@@ -60,8 +59,12 @@ export class Enqueuer {
     this.#timeoutMs = checkTimeout(timeoutMs);
   }
 
+  get manager(): Managing {
+    return this.recorder ?? this.#sender().manager;
+  }
+
   async enqueue(task: string, value: EncodedArguments, options: EnqueueOptions): Promise<Receipt> {
-    const job = new Outgoing(task, value, { ...checkOptions("enqueue", options) });
+    const job = new Outgoing(task, value, { ...options });
     await this.pending.track(this.#store([job], this.#sender, checkTimeout(options.timeoutMs ?? this.#timeoutMs), options.signal));
     if (!job.receipt) throw errorOf(job);
     return job.receipt;
@@ -95,16 +98,13 @@ export class Enqueuer {
     return this.recorder?.cancel(name, key) ?? this.pending.track(this.#sender().cancel(name, key, checkTimeout(timeoutMs), signal));
   }
 
-  async cancelJob(jobId: string, subscriber: string, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<boolean> {
+  /** Checks the options of a call, gives it the default timeout, and makes `Tasks.close` wait for it. */
+  manage<T>(options: ListOptions, call: (manager: Managing, options: ListOptions) => Promise<T>): Promise<T> {
+    const { task, key, signal, timeoutMs = this.#timeoutMs } = options;
+    if (task !== undefined) checkText("task", task);
+    if (key !== undefined) checkData("key", key);
     checkTimeout(timeoutMs);
-    if (this.recorder) return this.recorder.cancelJob(jobId);
-    return this.pending.track(this.#sender().cancelJob(jobId, subscriber, { signal, timeoutMs }));
-  }
-
-  async status(jobId: string, subscriber: string, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<JobStatus> {
-    checkTimeout(timeoutMs);
-    if (this.recorder) return this.recorder.status(jobId);
-    return this.pending.track(this.#sender().client.jobStatus(this.#queue, jobId, { subscriber, signal, timeoutMs }));
+    return this.pending.track(call(this.manager, { task, key, signal, timeoutMs }));
   }
 
   #store(jobs: Outgoing[], sender: () => Sender, timeoutMs: number, signal: AbortSignal | undefined): Promise<unknown> {

@@ -1,25 +1,24 @@
 // One enqueue of a job: its checked and encoded form, the way in which it is sent, and its outcome.
 
 import { isUtf8 } from "node:buffer";
-import { createHash } from "node:crypto";
-import { checkData } from "../check";
+import { checkData, checkFlag } from "../check";
 import { HQueueError, withMaybeStored } from "../errors";
 import * as F from "../fields";
 import { type Data, encodeMessage } from "../message";
 import { checkSize, dueTime, encodeNaming, type Receipt } from "../put";
 import type { Writer } from "../wire/writer";
 import { type EncodedArguments, sortProperties } from "./arguments";
-import { withDates } from "./dates";
+import { DATES_HEADER } from "./dates";
+import { withHeader } from "./headers";
 import { outboxParameters } from "./outbox";
 import { randomId } from "./random";
 import type { JobOptions } from "./task";
+import { shortHash, UNIQUE_HEADER, UNIQUE_KEY_PREFIX, uniqueHash } from "./unique";
 
 /** Tells a broker that a job has no key. */
 const INVENTED_KEY_PREFIX = "hq-any-";
 /** The broker's limit. */
 const MAX_IDEMPOTENCY_KEY_BYTES = 255;
-/** Every SDK takes this much of the hash, so that a repeat from another language has the same key. */
-const HASH_DIGITS = 32;
 
 export type Way = "numbered" | "idempotent" | "delayed" | "named" | "outbox";
 
@@ -73,15 +72,17 @@ export class Outgoing {
     this.task = task;
     this.value = idempotencyKey === undefined ? json : sortProperties(json);
     this.options = options;
-    this.headers = withDates(options.headers, dates);
     checkCombination(options);
     this.due = dueTime(options);
     const encoded = encodeNaming(options);
     this.naming = encoded && { slot: slotOf(options.name ?? "", options.key), encoded };
     this.way = wayOf(this);
     const key = keyOf(options.key, options.name ?? "");
-    this.key = key || inventKey(idempotencyKey);
-    this.isMovable = !key && idempotencyKey === undefined;
+    const headers = withHeader(options.headers, DATES_HEADER, dates);
+    const hash = options.unique ? uniqueHash(task, key, json, headers) : undefined;
+    this.headers = withHeader(headers, UNIQUE_HEADER, hash);
+    this.key = key || inventKey(hash, idempotencyKey);
+    this.isMovable = !key && (hash ?? idempotencyKey) === undefined;
     if (key && (this.way === "numbered" || this.way === "idempotent")) this.orderKey = textOf(key);
     this.message = checkSize(encodeMessage(task, this.value, this.headers, this.naming ? undefined : this.key));
     if (this.way === "outbox") outboxParameters(this);
@@ -109,12 +110,15 @@ export function errorOf({ error, maybeStored }: Outgoing): unknown {
   return error instanceof HQueueError ? withMaybeStored(error, maybeStored) : error;
 }
 
-function inventKey(idempotencyKey: Data | undefined): string {
-  if (idempotencyKey === undefined) return INVENTED_KEY_PREFIX + randomId();
-  return INVENTED_KEY_PREFIX + createHash("sha256").update(idempotencyKey).digest("hex").slice(0, HASH_DIGITS);
+function inventKey(hash: string | undefined, idempotencyKey: Data | undefined): string {
+  if (hash !== undefined) return UNIQUE_KEY_PREFIX + hash;
+  return INVENTED_KEY_PREFIX + (idempotencyKey === undefined ? randomId() : shortHash(idempotencyKey));
 }
 
-function checkCombination({ idempotencyKey, transaction, name, cron, everyMs }: JobOptions): void {
+function checkCombination({ idempotencyKey, transaction, unique, name, cron, everyMs }: JobOptions): void {
+  if (checkFlag("unique", unique) && (name ?? cron ?? everyMs) !== undefined) {
+    throw new TypeError("a unique job cannot have a name or a schedule. If its task is unique by default, pass unique: false");
+  }
   if (idempotencyKey !== undefined) {
     if ((name ?? cron ?? everyMs ?? transaction) !== undefined) {
       throw new TypeError("idempotencyKey excludes a name, a schedule and a transaction");

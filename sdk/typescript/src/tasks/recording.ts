@@ -4,32 +4,20 @@ import { checkText } from "../check";
 import { HQueueError } from "../errors";
 import { storedJobId } from "../job-id";
 import type { JobStatus } from "../job-status";
-import { type Data, dataEntries } from "../message";
+import type { Data } from "../message";
 import type { Receipt } from "../put";
+import { comparedHeaders } from "./headers";
+import type { JobCounts, JobPage, Managing, TaskCallOptions } from "./manager";
 import { OUTBOX_RECEIPT } from "./outbox";
 import { type Outgoing, slotOf } from "./outgoing";
 import type { EnqueueOptions } from "./task";
 
-/** A broker ignores these when it compares a repeat with the original. */
-const TRACING_HEADERS = new Set([
-  "traceparent",
-  "tracestate",
-  "baggage",
-  "sentry-trace",
-  "b3",
-  "uber-trace-id",
-  "x-amzn-trace-id",
-  "x-cloud-trace-context",
-  "grpc-trace-bin",
-  "newrelic",
-  "elastic-apm-traceparent",
-  "sw8",
-]);
-const TRACING_PREFIX = /^(x-b3|x-datadog|uberctx|ot-tracer|ot-baggage|x-instana|sw8)-/i;
-
 /** The enqueues and cancels that `Tasks.record` has collected. */
 export interface Recording {
-  /** Every enqueue in order, with the options that were given, even if it was replaced or cancelled later. `args` has been through JSON. */
+  /**
+   * Every enqueue in order, even if it equals an earlier unique one, or was replaced or cancelled later. It has the options that were given,
+   * and `unique` if that is its task's default. `args` has been through JSON.
+   */
   readonly enqueued: readonly Readonly<{ task: string; args: unknown } & EnqueueOptions>[];
   /** Every cancel, in order. */
   readonly cancelled: readonly Readonly<{ name: string; key?: Data | undefined }>[];
@@ -39,7 +27,7 @@ export interface Recording {
   stop(): void;
 }
 
-export class Recorder {
+export class Recorder implements Managing {
   readonly enqueued: Recording["enqueued"][number][] = [];
   readonly cancelled: Recording["cancelled"][number][] = [];
   readonly cancelledJobs: string[] = [];
@@ -92,7 +80,7 @@ export class Recorder {
     return this.#pending.delete(slot);
   }
 
-  cancelJob(jobId: string): boolean {
+  async cancelJob(jobId: string): Promise<boolean> {
     if (this.#schedules.has(jobId) && [...this.#pending.values()].includes(jobId)) {
       throw new HQueueError("WRONG_STATE", `job ${jobId} is the next run of a schedule: cancel the schedule by its name`);
     }
@@ -105,17 +93,35 @@ export class Recorder {
     return true;
   }
 
-  status(jobId: string): JobStatus {
+  async status(jobId: string): Promise<JobStatus> {
     if (this.#isCancelled.get(jobId)) return { state: "skipped", reason: "cancelled", attempts: 0 };
     return { state: "unknown", reason: "recording", attempts: 0 };
   }
+
+  // A recorded job enters no queue, so there is nothing to wait for, retry, count, list or pause.
+
+  wait(jobId: string): Promise<JobStatus> {
+    return this.status(jobId);
+  }
+
+  async retryJob(): Promise<boolean> {
+    return false;
+  }
+
+  async counts({ task }: TaskCallOptions): Promise<JobCounts> {
+    return { scheduled: task === undefined ? 0 : undefined, queued: 0, running: 0, retrying: 0, dead: 0, isPaused: false };
+  }
+
+  async page(): Promise<JobPage> {
+    return { jobs: [] };
+  }
+
+  async setPaused(): Promise<void> {}
 }
 
 /** What a repeat must have in common with the original. */
 function contentOf({ task, value, due, headers }: Outgoing): string {
   const { delayMs = 0, deliverAtMs = 0 } = due;
-  const compared = dataEntries(headers ?? {})
-    .filter(([name]) => !TRACING_HEADERS.has(name.toLowerCase()) && !TRACING_PREFIX.test(name))
-    .map(([name, each]) => `${name} ${Buffer.from(each).toString("hex")}`);
-  return JSON.stringify([task, value, delayMs, deliverAtMs, compared.sort()]);
+  const compared = comparedHeaders(headers).map(([name, each]) => [name, Buffer.from(each).toString("hex")]);
+  return JSON.stringify([task, value, delayMs, deliverAtMs, compared]);
 }

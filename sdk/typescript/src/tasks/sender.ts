@@ -8,10 +8,11 @@ import type { Data } from "../message";
 import type { CallOptions } from "../net/link";
 import { Layout } from "../producer/layout";
 import type { Session } from "../session";
-import { RESULT, resultOf } from "../wire/framing";
+import { RESULT } from "../wire/framing";
 import { Writer } from "../wire/writer";
 import { IdempotentCall } from "./idempotent";
 import { KeyOrder } from "./keys";
+import { Manager } from "./manager";
 import { Named } from "./named";
 import { Numbered } from "./numbered";
 import { isNamed, type Outgoing } from "./outgoing";
@@ -20,6 +21,7 @@ import type { TasksOptions } from "./tasks";
 
 export class Sender {
   readonly client: Client;
+  readonly manager: Manager;
   readonly #session: Session;
   readonly #declaration: Declaration;
   readonly #layout: Layout;
@@ -31,6 +33,7 @@ export class Sender {
   constructor(client: Client, queue: string, { partitions, ttlMs, dedupWindowMs }: TasksOptions) {
     this.client = client;
     this.#session = sessionOf(client);
+    this.manager = new Manager(this.#session, queue);
     this.#declaration = { partitions, ttlMs, dedupWindowMs, purpose: "jobs" };
     this.#layout = new Layout(queue, this.#session.jobs, (timeoutMs, lookUp) => this.withQueue({ timeoutMs }, lookUp));
     this.#numbered = new Numbered(this.#session, this.#layout);
@@ -62,14 +65,6 @@ export class Sender {
 
   cancel(name: string, key: Data | undefined, timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
     return this.#named.cancel(name, key, timeoutMs, signal);
-  }
-
-  async cancelJob(jobId: string, subscriber: string, options: CallOptions): Promise<boolean> {
-    const args = new Writer()
-      .data(F.CANCEL_JOB_ARGS_QUEUE_NAME, this.#layout.queue)
-      .data(F.CANCEL_JOB_ARGS_JOB_ID, jobId)
-      .data(F.CANCEL_JOB_ARGS_SUBSCRIBER, subscriber);
-    return resultOf(await this.#session.queries.call("cancelJob", args.finish(), true, options)).bool(F.JOB_CHANGE_APPLIED);
   }
 
   /** Describes the stored rule of a task's schedule. The result is empty if that is the given rule. */

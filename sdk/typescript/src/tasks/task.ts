@@ -6,7 +6,7 @@ import type { HandlerContext } from "../worker/runner";
 
 /** The second argument of a task's handler. */
 export interface TaskContext extends HandlerContext {
-  /** The job's message, with its `jobId`, `attempt`, `key`, `id` and `headers`. */
+  /** The job's message, with its `jobId`, `attempt`, `isLastAttempt`, `key`, `id` and `headers`. */
   readonly message: Message;
 }
 
@@ -16,8 +16,14 @@ export type TaskHandler<Args, Result = unknown> = (args: Args, context: TaskCont
 /** Wraps every job. It must await `run`, and let its error through. */
 export type TaskHook = (context: TaskContext, run: () => Promise<void>) => unknown;
 
-/** A task's policy, and the check of its arguments. */
-export interface TaskOptions<Args> {
+/** The defaults of the jobs that this program enqueues for a task. */
+export interface DeclareOptions {
+  /** Makes its jobs unique, unless an enqueue has `unique: false`. It excludes a schedule. */
+  unique?: boolean | undefined;
+}
+
+/** A task's policy, the defaults of its jobs, and the check of its arguments. */
+export interface TaskOptions<Args> extends DeclareOptions {
   /** How often a job may fail or time out, even during an outage. It replaces the subscriber's `max-attempts`. */
   attempts?: number | undefined;
   /** Replaces the subscriber's `retry-min`. Each time here is from 1 ms to 365 days. */
@@ -64,6 +70,13 @@ export interface Transaction {
 export type EnqueueOptions = Omit<PutOptions, "partition"> & {
   /** Stores the job in this transaction's outbox, so that it runs only after a commit. It excludes `name` and `idempotencyKey`. */
   transaction?: Transaction | undefined;
+  /**
+   * Skips the job if an equal one starts after it was stored, and succeeds. Equal jobs never run at the same time. Jobs are equal if both
+   * are unique, and have the same task, key, arguments and headers, apart from those of tracing.
+   *
+   * Every enqueue is still stored, and gets its own id. It excludes `name`. The default is the task's.
+   */
+  unique?: boolean | undefined;
 };
 
 /** The options of one job in a bulk enqueue. Give `signal` and `timeoutMs` to `Tasks.enqueueMany` instead. */
@@ -75,7 +88,7 @@ export interface Job {
   readonly task: string;
   /** The arguments, as they were given. */
   readonly args: unknown;
-  /** The options, as they were given. */
+  /** The options as they were given, with `unique` if that is its task's default. */
   readonly options: Readonly<JobOptions>;
 }
 
@@ -106,6 +119,9 @@ export interface DeclaredTask<Args> {
 
 /** A task that has its handler in this program. */
 export interface Task<Args, Result = unknown> extends DeclaredTask<Args> {
-  /** Runs the handler in a unit test, without a broker or the hook. The arguments pass through JSON and `parse`, as in a worker. */
-  call(args: Args, context?: Partial<TaskContext>): Promise<Awaited<Result>>;
+  /**
+   * Runs the handler in a unit test, without a broker or the hook. The arguments pass through JSON and `parse`, as in a worker.
+   * `isLastAttempt` is passed on in the message. By default it is true only if the task has `attempts: 1`.
+   */
+  call(args: Args, context?: Partial<TaskContext> & { isLastAttempt?: boolean | undefined }): Promise<Awaited<Result>>;
 }

@@ -1,10 +1,10 @@
 // The task layer: named functions that run as jobs.
 
-import { checkInteger, checkText } from "../check";
-import { Client } from "../client";
+import { checkFlag, checkInteger, checkNumber, checkText } from "../check";
+import { Client, DEFAULT_TIMEOUT_MS } from "../client";
 import type { QueueOptions } from "../declare";
 import { hasCode } from "../errors";
-import { checkJobId, type JobStatus } from "../job-status";
+import { checkJobId, type JobState, type JobStatus } from "../job-status";
 import { Log, type Logger } from "../log";
 import { type Data, encodeMessage, ReceivedMessage } from "../message";
 import type { CallOptions } from "../net/link";
@@ -18,14 +18,27 @@ import type { WorkerOptions } from "../worker/subscription";
 import { type TaskLink, TASKS } from "../worker/tasks";
 import type { Worker } from "../worker/worker";
 import { decodeArguments, encodeArguments, type EncodedArguments } from "./arguments";
-import { restoreDates, withDates } from "./dates";
+import { DATES_HEADER, restoreDates } from "./dates";
 import { Enqueuer, QueueJob } from "./enqueuer";
+import { withHeader } from "./headers";
 import { type Definition, listener } from "./listener";
+import { type JobCounts, type ListedJob, type ListOptions, SUBSCRIBER, type TaskCallOptions } from "./manager";
 import { policyOf } from "./policy";
 import { Recorder, type Recording } from "./recording";
 import { Sender } from "./sender";
 import { Startup } from "./startup";
-import type { DeclaredTask, Job, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
+import type {
+  DeclaredTask,
+  DeclareOptions,
+  Job,
+  JobOptions,
+  ScheduleOptions,
+  Task,
+  TaskContext,
+  TaskHandler,
+  TaskHook,
+  TaskOptions,
+} from "./task";
 
 /** The settings of {@link Tasks}. `ttlMs` never deletes an unfinished job. */
 export interface TasksOptions extends QueueOptions {
@@ -33,7 +46,7 @@ export interface TasksOptions extends QueueOptions {
   dedupWindowMs?: number | undefined;
   /** The client to use, which `close` then leaves open. By default one is created on first use, from `HQUEUE_CONNECT` and the other variables. */
   client?: Client | undefined;
-  /** How long an enqueue, a cancel or a status call may take, including its retries, up to 60 s. By default 30 s. */
+  /** How long an enqueue or any other call but `wait` may take, including its retries, up to 60 s. By default 30 s. */
   timeoutMs?: number | undefined;
   /** Wraps every job, for example for tracing or clean-up. */
   around?: TaskHook | undefined;
@@ -46,7 +59,6 @@ export interface TasksOptions extends QueueOptions {
   lossyArguments?: boolean | undefined;
 }
 
-const SUBSCRIBER = "tasks";
 /** The retries of a delayed job need the default window, and a broker allows no more than a day. */
 const MIN_DEDUP_WINDOW_MS = 120_000;
 const MAX_DEDUP_WINDOW_MS = 86_400_000;
@@ -98,36 +110,44 @@ export class Tasks {
   ): Task<Args, Result> {
     const given: TaskOptions<Args> & ScheduleOptions = options ?? {};
     checkOptions("task", given);
-    const { parse, cron, timeZone, everyMs } = given;
+    const { parse, unique, cron, timeZone, everyMs } = given;
     const schedule = (cron ?? timeZone ?? everyMs) === undefined ? undefined : { cron, timeZone, everyMs };
     // An invalid name or schedule fails here, and not when the worker starts.
     encodePut("", name, "", schedule ? { ...schedule, name } : {});
+    if (unique && schedule) {
+      throw new TypeError(`task ${name} has a schedule, so it cannot be unique: pass unique: true to its enqueues instead`);
+    }
     const policy = policyOf(name, given, schedule !== undefined);
     if (typeof handler !== "function") throw new TypeError("the handler must be a function");
-    const declared = this.declare<Args>(name);
+    const declared = this.declare<Args>(name, { unique });
     const convert = (json: object, { message }: TaskContext) => (parse ? parse(json) : (restoreDates(json, message) as Args));
     this.#definitions.set(name, { policy, schedule, run: (args, context) => handler(convert(args, context), context) });
     this.#link?.add?.(policy);
     return {
       ...declared,
-      call: async (args, context): Promise<Awaited<Result>> => {
+      call: async (args, { isLastAttempt = given.attempts === 1, ...context } = {}): Promise<Awaited<Result>> => {
         const { lossyArguments } = this.#options;
-        const direct = directContext(name, encodeArguments(name, args, lossyArguments));
+        const direct = directContext(name, encodeArguments(name, args, lossyArguments), isLastAttempt);
         return await handler(convert(decodeArguments(direct.message.value, lossyArguments), direct), { ...direct, ...context });
       },
     };
   }
 
   /** Declares a task that this program only enqueues. Its worker gets none of those jobs. */
-  declare<Args extends object | void = void>(name: string): DeclaredTask<Args> {
+  declare<Args extends object | void = void>(name: string, defaults: DeclareOptions = {}): DeclaredTask<Args> {
     encodePut("", name, "", {});
+    const isUnique = checkFlag("unique", checkOptions("declare", defaults).unique);
     if (this.#names.has(name)) throw new TypeError(`there are two tasks named ${name}`);
     this.#names.add(name);
     const encode = (args: Args) => encodeArguments(name, args, this.#options.lossyArguments);
+    const complete = (call: "enqueue" | "job", options: JobOptions) => {
+      checkOptions(call, options);
+      return isUnique && options.unique === undefined ? { ...options, unique: true } : options;
+    };
     return {
       name,
-      enqueue: async (args, options = {}) => this.#enqueuer.enqueue(name, encode(args), options),
-      job: (args, options = {}) => new QueueJob(this.#queueName, name, args, encode(args), checkOptions("job", options)),
+      enqueue: async (args, options = {}) => this.#enqueuer.enqueue(name, encode(args), complete("enqueue", options)),
+      job: (args, options = {}) => new QueueJob(this.#queueName, name, args, encode(args), complete("job", options)),
     };
   }
 
@@ -171,15 +191,25 @@ export class Tasks {
    * It returns true if the job is now `skipped` with the reason `cancelled`, also on a repeated call. Such a job does not start again.
    * It returns false if the job is unknown or has ended in another way. A dead letter stays.
    *
-   * A scheduled job needs the grant `produce`, and a due one `consume:QUEUE:tasks`. The call rejects with:
+   * It needs the grant `operate`. For a scheduled job `produce` is enough, and for a due one `consume:QUEUE:tasks`. The call rejects with:
    *
    * - a `TypeError` if the id is empty or is not a string
    * - `INVALID` if the id is malformed
-   * - `WRONG_STATE` if the id belongs to a schedule, or if the job is queued and the queue has never had a worker
+   * - `WRONG_STATE` if the id belongs to a schedule
    * - `NOT_FOUND` or `FORBIDDEN` if the queue or the grant is missing
    */
   async cancelJob(jobId: string | undefined, options: CallOptions = {}): Promise<boolean> {
-    return this.#enqueuer.cancelJob(checkJobId(jobId), SUBSCRIBER, checkOptions("cancelJob", options));
+    return this.#enqueuer.manage(checkOptions("cancelJob", options), (manager, limits) => manager.cancelJob(checkJobId(jobId), limits));
+  }
+
+  /**
+   * Runs a scheduled or retrying job now, or gives a dead one new attempts. It returns true then, and also if the job is queued or running.
+   * It needs the grant `operate`.
+   *
+   * After an error with `maybeStored`, the SDK does not repeat the call, because the job may have run and died again.
+   */
+  async retryJob(jobId: string | undefined, options: CallOptions = {}): Promise<boolean> {
+    return this.#enqueuer.manage(checkOptions("retryJob", options), (manager, limits) => manager.retryJob(checkJobId(jobId), limits));
   }
 
   /**
@@ -187,7 +217,51 @@ export class Tasks {
    * errors of `Client.jobStatus`. During a recording the state is `unknown`, or `skipped` after `cancelJob`.
    */
   async status(jobId: string | undefined, options: CallOptions = {}): Promise<JobStatus> {
-    return this.#enqueuer.status(checkJobId(jobId), SUBSCRIBER, checkOptions("status", options));
+    return this.#enqueuer.manage(checkOptions("status", options), (manager, limits) => manager.status(checkJobId(jobId), limits));
+  }
+
+  /**
+   * Waits until a job has ended, and returns its status, which is `succeeded`, `dead`, `skipped` or `unknown`.
+   *
+   * It rejects with `TIMEOUT` after `timeoutMs`, which is 30 s by default and has no upper limit, and with `CLOSED` if the client is closed
+   * meanwhile. The job goes on in both cases.
+   */
+  async wait(jobId: string | undefined, options: CallOptions = {}): Promise<JobStatus> {
+    const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = checkOptions("wait", options);
+    return this.#enqueuer.manager.wait(checkJobId(jobId), checkNumber("timeoutMs", timeoutMs, 0), signal);
+  }
+
+  /** Counts the jobs in each state, without reading them. It needs the grant `monitor`. */
+  async counts(options: TaskCallOptions = {}): Promise<JobCounts> {
+    return this.#enqueuer.manage(checkOptions("counts", options), (manager, limits) => manager.counts(limits));
+  }
+
+  /**
+   * Lists the jobs in one state, and fetches them in pages as you iterate. Those that have ended come newest first, and the others oldest
+   * first. It needs the grant `monitor`, and `operate` to select by key.
+   */
+  async *jobs(state: Exclude<JobState, "unknown">, options: ListOptions = {}): AsyncGenerator<ListedJob, void> {
+    checkText("state", state);
+    checkOptions("jobs", options);
+    let cursor = "";
+    do {
+      const page = await this.#enqueuer.manage(options, (manager, limits) => manager.page(state, cursor, limits));
+      for (const job of page.jobs) {
+        options.signal?.throwIfAborted();
+        yield job;
+      }
+      cursor = page.cursor ?? "";
+    } while (cursor);
+  }
+
+  /** Stops all workers from starting jobs, of one task or of all. Running jobs finish, and enqueues go on. It needs the grant `operate`. */
+  async pause(options: TaskCallOptions = {}): Promise<void> {
+    return this.#enqueuer.manage(checkOptions("pause", options), (manager, limits) => manager.setPaused(true, limits));
+  }
+
+  /** Ends a `pause` with the same `task`. A task that was paused by its name stays paused after a call without one. */
+  async unpause(options: TaskCallOptions = {}): Promise<void> {
+    return this.#enqueuer.manage(checkOptions("unpause", options), (manager, limits) => manager.setPaused(false, limits));
   }
 
   /**
@@ -229,7 +303,8 @@ export class Tasks {
    * Records enqueues and cancels instead of sending them, until the recording is stopped. This is for unit tests.
    *
    * During a recording, `cancelJob` returns true for a job of that recording, whose status is then `skipped` with the reason `cancelled`.
-   * It returns false for any other id.
+   * It returns false for any other id. `wait` returns the status at once, `counts` and `jobs` find no jobs, `retryJob` returns false, and
+   * `pause` and `unpause` do nothing.
    */
   record(): Recording {
     const recorder = new Recorder();
@@ -295,7 +370,8 @@ export class Tasks {
 }
 
 /** The context of a direct call: a message at its first attempt, and signals that are never aborted. */
-function directContext(task: string, { json, dates }: EncodedArguments): TaskContext {
-  const message = new ReceivedMessage(decode(encodeMessage(task, json, withDates(undefined, dates))), 0, 1);
+function directContext(task: string, { json, dates }: EncodedArguments, isLastAttempt: boolean): TaskContext {
+  const encoded = encodeMessage(task, json, withHeader(undefined, DATES_HEADER, dates));
+  const message = new ReceivedMessage(decode(encoded), 0, 1, false, isLastAttempt);
   return { message, signal: new AbortController().signal, stopping: new AbortController().signal };
 }

@@ -103,6 +103,12 @@ export class Writer {
     return this;
   }
 
+  /** Adds a value after its length, without a field's header. */
+  sized(value: Data): this {
+    this.#data(value);
+    return this;
+  }
+
   /** The fields so far, without the end of the struct. */
   fields(): Buffer {
     return this.#buffer.subarray(0, this.#length);

@@ -102,6 +102,7 @@ export class Runner {
     const partition = push.number(F.PUSH_PARTITION_ID) ?? 0;
     const attempt = push.number(F.PUSH_ATTEMPT) ?? 1;
     const mayHaveRun = !push.has(F.PUSH_MAY_HAVE_RUN) || push.bool(F.PUSH_MAY_HAVE_RUN);
+    const isLastAttempt = push.bool(F.PUSH_LAST_ATTEMPT);
     const hasEpoch = push.has(F.PUSH_EPOCH);
     const messages = push.structs(F.PUSH_MESSAGES);
     const stopping = this.#stopping.signal;
@@ -122,7 +123,7 @@ export class Runner {
         if (consumed < messages.length) return false;
       } catch (thrown) {
         failure = failureOf(thrown);
-        if (!job.controller.signal.aborted) this.#logFailure(message, failure, push.bool(F.PUSH_LAST_ATTEMPT));
+        if (!job.controller.signal.aborted) this.#logFailure(message, failure, isLastAttempt);
       }
       finish(failure);
       return true;
@@ -137,7 +138,7 @@ export class Runner {
         reportedAt = time;
         progress(slot, consumed);
       }
-      const message = new ReceivedMessage(each, partition, attemptAt(attempt, consumed), mayHaveRun);
+      const message = new ReceivedMessage(each, partition, attemptAt(attempt, consumed), mayHaveRun, isLastAttempt);
       if (await this.#newScope().runInAsyncScope(runMessage, undefined, message)) return;
     }
     finish();
