@@ -67,7 +67,8 @@ export async function runScript(value: string, message: Message, { signal, stopp
   const count = handled.get(value) ?? 0;
   handled.set(value, count + 1);
   const [, step, number] = /^([a-z]*)(.*)$/.exec(steps[count] ?? "") ?? [];
-  if (step === "fail") throw new Error(`failed ${name}`);
+  if (step === "last") say("last-attempt", value, String(message.isLastAttempt));
+  if (step === "fail" || step === "last") throw new Error(`failed ${name}`);
   if (step === "reject") throw new Reject(`rejected ${name}`);
   if (step === "busy") throw new Busy(`busy ${name}`, { retryAfterMs: number ? Number(number) : undefined });
   if (step === "show") say("may-have-run", value, String(message.mayHaveRun));

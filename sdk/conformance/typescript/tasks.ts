@@ -2,7 +2,8 @@
 
 import { readFileSync } from "node:fs";
 import { type DeclaredTask, EnqueueManyError, type EnqueueOptions, HQueueError, type Job, type TaskContext, Tasks } from "hqueue-sdk";
-import { code, exit, fatal, headersOf, input, pairs, runScript, say, statusText } from "./events";
+import { code, exit, fatal, headersOf, input, pairs, runScript, say } from "./events";
+import { managingCalls } from "./managing";
 
 interface Arguments {
   script?: unknown;
@@ -44,9 +45,11 @@ function handle(args: Arguments, context: TaskContext): Promise<void> {
 
 function declare(tasks: Tasks, declaration: string): DeclaredTask<Arguments> {
   const [name, ...words] = declaration.split(",");
-  if (words.includes("enqueue-only")) return tasks.declare<Arguments>(name);
+  const unique = words.includes("unique");
+  if (words.includes("enqueue-only")) return tasks.declare<Arguments>(name, { unique });
   const given = Object.fromEntries(pairs(words));
   const options = {
+    unique,
     attempts: optionalNumber(given.attempts),
     retryMinMs: optionalNumber(given["retry-min"]),
     retryMaxMs: optionalNumber(given["retry-max"]),
@@ -70,6 +73,7 @@ function enqueueOptions(words: string[]): EnqueueOptions {
     ifPending: given["if-pending"] as EnqueueOptions["ifPending"],
     headers: headersOf(words),
     idempotencyKey: given.idempotency,
+    unique: given.unique === undefined ? undefined : given.unique === "true",
     transaction: transactions[given.transaction],
   };
 }
@@ -114,7 +118,7 @@ export async function serveTasks(queue: string, declarations: string[]): Promise
   const calls: Record<string, (...words: string[]) => Promise<string | void> | void> = {
     enqueue: async (...words) => ((await enqueue(words)).duplicate ? "duplicate" : undefined),
     "enqueue-id": async (...words) => (await enqueue(words)).jobId ?? "-",
-    status: async (jobId) => statusText(await tasks.status(jobId)),
+    ...managingCalls(tasks),
     async together(file) {
       await Promise.all(linesOf(file).map((words, index) => enqueue(words).catch((error) => say("failed", index, failure(error)))));
     },
@@ -134,7 +138,9 @@ export async function serveTasks(queue: string, declarations: string[]): Promise
       say("return", ...(result ? [result] : []));
     } catch (error) {
       console.error(String(error));
-      say("raise", call === "enqueue" ? failure(error) : code(error));
+      const isTimeout = call === "wait" && error instanceof HQueueError && error.code === "TIMEOUT";
+      if (isTimeout) say("raise", "TIMEOUT");
+      else say("raise", call === "enqueue" ? failure(error) : code(error));
     }
   }
   await tasks.close();

@@ -36,7 +36,7 @@ import("hqueue-sdk").then((imported) => {
 test("the package works outside the checkout", async (t) => {
   const project = await install(t);
   const examples = [...EXAMPLES.keys()].filter((name) => !FRAMEWORK_EXAMPLES.includes(name));
-  assert.deepEqual(examples, ["tasks.ts", "sign-up.ts", "worker.ts", "tasks.test.ts", "broker.test.ts", "server.ts", "orders.ts"]);
+  assert.deepEqual(examples, ["tasks.ts", "sign-up.ts", "worker.ts", "admin.ts", "tasks.test.ts", "broker.test.ts", "server.ts", "orders.ts"]);
   saveExamples(project, examples);
   const bulk = /`(tasks\.enqueueMany\(.*?)`/.exec(MANUAL)?.[1];
   const mails = 'const mails = ["ann", "bob"].map((name) => ({ to: `${name}@example.com`, subject: "News" }));';
@@ -62,6 +62,10 @@ test("the package works outside the checkout", async (t) => {
 
   await t.test("the manual's example of a test broker", async () => {
     assert.match(await start("broker.test.js", { HQUEUE_BIN: BROKER }).succeeds(), /pass 1/);
+  });
+
+  await t.test("the manual's example of managing jobs", async () => {
+    assert.equal(await start("admin.js").succeeds(), "2 true\nbacking up shop\nskipped duplicate\n");
   });
 
   await t.test("the manual's examples of tasks", async () => {
