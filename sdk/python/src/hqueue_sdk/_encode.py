@@ -119,11 +119,19 @@ def message_tail(key: Data | None, headers: Mapping[str, Data] | None) -> tuple[
     merged = with_key(headers, key)
     if not merged:
         return STOP, None
-    if not all(isinstance(name, str) for name in merged):
+    parts = [_HEADERS_HEAD, length(len(merged))]
+    for name, value in merged.items():
+        parts += (_header_name(name), length(len(value)), value)
+    parts.append(STOP)
+    return b"".join(parts), key_hash(merged[KEY_HEADER]) if merged.get(KEY_HEADER) else None
+
+
+@functools.lru_cache(maxsize=1024)
+def _header_name(name: str) -> bytes:
+    """Returns the name after its length."""
+    if not isinstance(name, str):
         raise TypeError("the name of a header must be str")
-    entries = (_sized(name.encode()) + _sized(value) for name, value in merged.items())
-    tail = b"".join((_HEADERS_HEAD, length(len(merged)), *entries, STOP))
-    return tail, key_hash(merged[KEY_HEADER]) if merged.get(KEY_HEADER) else None
+    return _sized(name.encode())
 
 
 @functools.lru_cache(maxsize=16384)
