@@ -5,7 +5,7 @@ import contextlib
 import functools
 import time
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
 from . import _decode, _dialer, _encode, _fields, _runtime
@@ -16,7 +16,7 @@ from ._errors import BrokerError, ClosedError, Error, ErrorCode, NetworkError, h
 from ._identity import identify
 from ._link import Caller, Link
 from ._loans import Loan, Loans
-from ._multiplexer import Multiplexer
+from ._multiplexer import LongPolls, Multiplexer
 from ._sharing import Sharing
 from ._silence import Patience
 from ._target import Identity, Target
@@ -65,6 +65,7 @@ class Brokers(_runtime.ForkAware):
         self._watchdog = Watchdog(self._ping)
         self._search: asyncio.Task[None] | None = None
         self._multiplexers = Sharing(Multiplexer, self.timeout, self.note_failure)
+        self._long_polls: Sharing[Multiplexer] = Sharing(LongPolls, self.timeout, self.note_failure)
         self._channels = Sharing(Channels, max(_OPEN_CHANNELS_SECONDS, self.connect_timeout))
 
     @property
@@ -88,10 +89,10 @@ class Brokers(_runtime.ForkAware):
         found = await self._channels.find(lambda: target, lambda: self.dial(target))
         return found.open() if isinstance(found, Channels) else found
 
-    async def _find_multiplexer(self, target: Target | None, patience: Patience | None) -> Multiplexer | None:
+    async def _find_multiplexer(self, among: Sharing[Multiplexer], target: Target | None, patience: Patience | None) -> Multiplexer | None:
         """Returns None if the broker refuses to reorder replies. The call then uses the pool, so that one queue cannot delay another."""
         while True:
-            found = await self._multiplexers.find(lambda: target or Target(self.preferred), lambda: self.acquire(target), patience)
+            found = await among.find(lambda: target or Target(self.preferred), lambda: self.acquire(target), patience)
             if not isinstance(found, Multiplexer):
                 self.release(found)
                 return None
@@ -204,13 +205,17 @@ class Brokers(_runtime.ForkAware):
     def note_failure(self, target: Target, error: Error) -> None:
         if needs_another_broker(error):
             self._close_idle(target)
-            self._multiplexers.retire(target)
+            self._retire_shared(target)
             if target.address != self.preferred:
                 return
             if not isinstance(error, NetworkError) or target not in self._watchdog.answering:
                 self._preferred = (self._preferred + 1) % len(self.addresses)
             elif self._search is None or self._search.done():
                 self._search = _runtime.spawn(self._prefer_another(), lambda _: None)
+
+    def _retire_shared(self, target: Target | None = None) -> None:
+        self._multiplexers.retire(target)
+        self._long_polls.retire(target)
 
     async def _prefer_another(self) -> None:
         """Leaves a broker that answers pings only for another that does. The next one may be the frozen owner for which it was waiting."""
@@ -224,8 +229,8 @@ class Brokers(_runtime.ForkAware):
         """Makes calls on a connection of their own."""
         return await self._use(self.acquire, calls, target)
 
-    async def _acquire_shared(self, patience: Patience | None, target: Target | None) -> Caller:
-        return await self._find_multiplexer(target, patience) or await self.acquire(target)
+    async def _acquire_shared(self, among: Sharing[Multiplexer], patience: Patience | None, target: Target | None) -> Caller:
+        return await self._find_multiplexer(among, target, patience) or await self.acquire(target)
 
     async def _use(self, acquire: Callable[[Target | None], Awaitable[C]], calls: Callable[[C], Awaitable[T]], target: Target | None) -> T:
         """Makes calls on one connection. Repeats them only if the broker did nothing, and another broker or new credentials may help."""
@@ -241,7 +246,7 @@ class Brokers(_runtime.ForkAware):
                     connection.retire()
                     self._close_idle(connection.target)
                 if may_renew and has_code(error, ErrorCode.UNAUTHENTICATED):
-                    self._multiplexers.retire(connection.target)
+                    self._retire_shared(connection.target)
                     may_renew = False
                 elif others > 0 and not error.maybe_stored and needs_another_broker(error):
                     others -= 1
@@ -292,8 +297,8 @@ class Brokers(_runtime.ForkAware):
         if begun:
             self._watched(self.loans.take_back(begun))
             return await self._use(acquire_begun, call, None)
-        if may_share and await self._find_multiplexer(target, patience):
-            return await self._use(functools.partial(self._acquire_shared, patience), call, target)
+        if may_share and await self._find_multiplexer(self._multiplexers, target, patience):
+            return await self._use(functools.partial(self._acquire_shared, self._multiplexers, patience), call, target)
         slots = self._slots[target.address if target else None]
         try:
             await (asyncio.wait_for(slots.acquire(), self.timeout) if slots.locked() else slots.acquire())
@@ -303,6 +308,11 @@ class Brokers(_runtime.ForkAware):
             return await self.use(call, target)
         finally:
             slots.release()
+
+    async def long_poll(self, method: str, returns: _decode.Kind, arguments: Sequence[bytes], seconds: float) -> Any:
+        """Makes a call that the broker may hold for this long. No other call waits for it, or for its connection."""
+        acquire = functools.partial(self._acquire_shared, self._long_polls, Patience())
+        return await self._use(acquire, lambda connection: connection.call(method, returns, arguments, seconds + self.timeout), None)
 
     async def retrying(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Retries something that is safe to repeat."""
@@ -345,7 +355,7 @@ class Brokers(_runtime.ForkAware):
     async def locate(self, queue: str, may_share: bool = False) -> tuple[Identity, list[str]]:
         """Returns the identity of a configured broker, and the owner that it names for each partition."""
         patience = Patience()
-        acquire_shared = functools.partial(self._acquire_shared, patience)
+        acquire_shared = functools.partial(self._acquire_shared, self._multiplexers, patience)
 
         async def calls(connection: Caller) -> tuple[Identity, list[str]]:
             named = _encode.string(_fields.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue)
@@ -365,7 +375,7 @@ class Brokers(_runtime.ForkAware):
 
     def close(self) -> None:
         self.is_closed = True
-        self._multiplexers.retire()
+        self._retire_shared()
         for target in [*self._idle, *map(Target, self.addresses)]:
             self._close_idle(target)
 

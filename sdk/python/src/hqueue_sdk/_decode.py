@@ -224,6 +224,7 @@ class Explanation(Struct):
 
 
 class JobStatus(Struct):
+    job_id = ""
     state = ""
     reason: str | None = None
     attempts = 0
@@ -234,6 +235,7 @@ class JobStatus(Struct):
     due_at_ms: int | None = None
     subscriber: str | None = None
     thrift_spec = _spec(
+        job_id=(_fields.JOB_STATUS_JOB_ID, TEXT),
         state=(_fields.JOB_STATUS_STATE, TEXT),
         reason=(_fields.JOB_STATUS_REASON, TEXT),
         attempts=(_fields.JOB_STATUS_ATTEMPTS, I32),
@@ -249,6 +251,49 @@ class JobStatus(Struct):
 class JobChange(Struct):
     applied = False
     thrift_spec = _spec(applied=(_fields.JOB_CHANGE_APPLIED, BOOL))
+
+
+class JobCounts(Struct):
+    scheduled: int | None = None
+    queued = 0
+    running = 0
+    retrying = 0
+    dead = 0
+    is_paused = False
+    thrift_spec = _spec(
+        scheduled=(_fields.JOB_COUNTS_SCHEDULED, I64),
+        queued=(_fields.JOB_COUNTS_QUEUED, I64),
+        running=(_fields.JOB_COUNTS_RUNNING, I64),
+        retrying=(_fields.JOB_COUNTS_RETRYING, I64),
+        dead=(_fields.JOB_COUNTS_DEAD, I64),
+        is_paused=(_fields.JOB_COUNTS_IS_PAUSED, BOOL),
+    )
+
+
+class ListedJob(Struct):
+    status = JobStatus()
+    task = b""
+    key: bytes | None = None
+    arguments: bytes | None = None
+    queued_at_ms: int | None = None
+    thrift_spec = _spec(
+        status=(_fields.LISTED_JOB_STATUS, struct(JobStatus)),
+        task=(_fields.LISTED_JOB_TASK, BINARY),
+        key=(_fields.LISTED_JOB_KEY, BINARY),
+        arguments=(_fields.LISTED_JOB_ARGUMENTS, BINARY),
+        queued_at_ms=(_fields.LISTED_JOB_QUEUED_AT_MS, I64),
+    )
+
+
+class JobPage(Struct):
+    jobs: Sequence[ListedJob] = ()
+    cursor: str | None = None
+    warnings: Sequence[str] = ()
+    thrift_spec = _spec(
+        jobs=(_fields.JOB_PAGE_JOBS, list_of(struct(ListedJob))),
+        cursor=(_fields.JOB_PAGE_CURSOR, TEXT),
+        warnings=(_fields.JOB_PAGE_WARNINGS, list_of(TEXT)),
+    )
 
 
 class DelayedPut(Struct):

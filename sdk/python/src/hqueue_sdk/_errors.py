@@ -93,7 +93,7 @@ class HungError(Error):
 
 
 class TimedOutError(Error, TimeoutError):
-    """A producer's `send`, `flush` or `close` did not finish within its timeout."""
+    """A producer's `send`, `flush` or `close`, or `Tasks.wait`, did not finish within its timeout."""
 
     retryable = True
 

@@ -71,12 +71,12 @@ def public(read: _decode.JobStatus) -> JobStatus:
         attempts=read.attempts,
         error=read.error,
         worker=read.worker,
-        started_at=_time(read.started_at_ms),
-        finished_at=_time(read.finished_at_ms),
-        due_at=_time(read.due_at_ms),
+        started_at=utc_time(read.started_at_ms),
+        finished_at=utc_time(read.finished_at_ms),
+        due_at=utc_time(read.due_at_ms),
         subscriber=read.subscriber,
     )
 
 
-def _time(milliseconds: int | None) -> datetime | None:
+def utc_time(milliseconds: int | None) -> datetime | None:
     return None if milliseconds is None else datetime.fromtimestamp(milliseconds / 1000, UTC)

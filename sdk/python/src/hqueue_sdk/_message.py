@@ -93,6 +93,8 @@ class Message:
     headers: Mapping[str, bytes] = MappingProxyType({})
     attempt: int = 1
     """Which delivery attempt this is, from 1. Always 1 in scans and pulls."""
+    is_last_attempt: bool = False
+    """Whether a failure or a timeout of this run ends the job for good. Only the message of a task says so."""
     may_have_run: bool = False
     """Whether it may have run before, as after a crash. It is always true in scans and pulls."""
     _topic: bytes = b""
@@ -145,6 +147,8 @@ class Message:
 
 
 def to_bytes(data: Data) -> bytes:
+    if type(data) is bytes:
+        return data
     if isinstance(data, str):
         return data.encode(errors="surrogateescape")
     if isinstance(data, bytes | bytearray | memoryview):

@@ -15,6 +15,8 @@ from ._watchdog import CHECK_SECONDS
 
 _MAX_SEQUENCE = (1 << 31) - 1
 _SWEEP_SECONDS = 0.1
+_MAX_LONG_POLLS = 32
+"""With more on one connection, a broker ends them early to make room."""
 
 
 class _Call(NamedTuple):
@@ -120,3 +122,10 @@ class Multiplexer(Shared):
             (watchdog.add if is_late else watchdog.discard)(self.connection)
         if self._calls:
             self._schedule_sweep()
+
+
+class LongPolls(Multiplexer):
+    """Carries only calls that the broker holds, because any other call could end them early."""
+
+    def __init__(self, connection: Connection, limit: int) -> None:
+        super().__init__(connection, min(limit, _MAX_LONG_POLLS))

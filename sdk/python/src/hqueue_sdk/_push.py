@@ -105,6 +105,9 @@ class Push:
         self._reason = "the consumer is stopping"
         if self.messages:
             self.messages[0].attempt = pushed.attempt
+        if pushed.is_last_attempt:
+            for message in self.messages:
+                message.is_last_attempt = True
         if pushed.may_have_run is not False:
             for message in self.messages:
                 message.may_have_run = True

@@ -50,7 +50,8 @@ After `Busy`, `task_finished` has the status `READY`.
 
 ## A task's context
 
-`context.attempt` counts the retries. `hqueue_sdk.tasks.current_message().may_have_run` also covers repeats that count as no attempt.
+`context.attempt` counts the retries. `hqueue_sdk.tasks.current_message().may_have_run` also covers repeats that count as no attempt, and
+that message's `is_last_attempt` says whether a failure of this run is final.
 
 `context.task_result.id` is the id that `enqueue` returned. The result has the arguments by name in `kwargs`, unless a decorator needs their
 positions. It has no errors of earlier attempts.
@@ -58,6 +59,7 @@ positions. It has no errors of earlier attempts.
 
 # This module imports nothing from Django, which loads it before the task framework is ready.
 from ._key import key
-from ._status import astatus, job_id, status
+from ._status import acancel_job, astatus, cancel_job, job_id, status
+from ._unique import unique
 
-__all__ = ["astatus", "job_id", "key", "status"]
+__all__ = ["acancel_job", "astatus", "cancel_job", "job_id", "key", "status", "unique"]

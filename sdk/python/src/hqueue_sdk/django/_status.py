@@ -1,4 +1,4 @@
-"""Leads from a Django task's result to its job's id and status."""
+"""Leads from a Django task's result to its job's id, and from there to the job."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -32,6 +32,18 @@ async def astatus(task: Any, job_id: str | None) -> JobStatus:
     """Like `status`, for async code. It uses no thread while it waits."""
     sender = _sender(task)
     return RECORDED if sender is None else await sender.astatus(job_id)
+
+
+def cancel_job(task: Any, job_id: str | None) -> bool:
+    """Cancels a job, like `hqueue_sdk.tasks.Tasks.cancel_job`. The arguments are those of `status`. With another backend, it returns False."""
+    sender = _sender(task)
+    return sender is not None and sender.cancel_job(job_id)
+
+
+async def acancel_job(task: Any, job_id: str | None) -> bool:
+    """Like `cancel_job`, for async code. It uses no thread while it waits."""
+    sender = _sender(task)
+    return sender is not None and await sender.acancel_job(job_id)
 
 
 def _sender(task: Any) -> Sender | None:

@@ -17,6 +17,7 @@ from ._key import current_key
 from ._lookup import ID_HEADER, encode_arguments, find_task, task_defined
 from ._result import TaskResult
 from ._settings import Settings, load_hook
+from ._unique import is_unique
 
 __all__ = ["HQueueBackend"]
 
@@ -94,7 +95,7 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
 
 
 def _request(result: Any, settings: Settings) -> Request:
-    """The worker reads the id from the header, because it is the key only if the application gives none."""
+    """The worker reads the id from the header, because it is the key only if the application gives none, and the job is not unique."""
     task = result.task
     run_after = task.run_after
     if run_after is not None and timezone.is_naive(run_after):
@@ -102,4 +103,4 @@ def _request(result: Any, settings: Settings) -> Request:
     headers = with_hook_headers(load_hook(settings.set_headers), {ID_HEADER: result.id})
     value, headers = encode_arguments(result, headers)
     key = current_key.get() or result.id
-    return Request(task=task.module_path, value=value, key=key, headers=headers, deliver_at=run_after)
+    return Request(task=task.module_path, value=value, key=key, headers=headers, deliver_at=run_after, unique=is_unique.get())

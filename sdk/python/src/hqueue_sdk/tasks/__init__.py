@@ -112,6 +112,7 @@ file, so those prevent every replacement.
 
 from ._bulk import EnqueueManyError, FailedJob
 from ._listener import current_message
+from ._overview import JobCounts, ListedJob
 from ._recording import Cancelled, Enqueued, Recording
 from ._task import Enqueuer, PreparedJob, Task
 from ._tasks import Tasks
@@ -122,6 +123,8 @@ __all__ = [
     "Enqueued",
     "Enqueuer",
     "FailedJob",
+    "JobCounts",
+    "ListedJob",
     "PreparedJob",
     "Recording",
     "Task",

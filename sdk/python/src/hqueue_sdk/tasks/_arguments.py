@@ -29,6 +29,9 @@ Call = tuple[list[Any], dict[str, Any]]
 
 HEADER = "python-arguments"
 PATHS_HEADER = "python-argument-paths"
+UNIQUE_HEADER = "hq-unique"
+_OWN_HEADERS = frozenset((HEADER, PATHS_HEADER, UNIQUE_HEADER))
+"""They describe one job, and would be wrong for another."""
 _REST = "*"
 """Holds the list for a `*args` parameter. No parameter can have this name."""
 _POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
@@ -192,10 +195,16 @@ def recorded(value: bytes, headers: Headers) -> tuple[dict[str, Any], Headers]:
     return named, headers and _without_notes(headers)
 
 
+def sorted_value(value: bytes) -> bytes:
+    """Returns an encoded job's value with the members of each object sorted by name."""
+    has_second_member = b',"' in value
+    return _to_sorted_json(_from_json(value.decode())).encode() if has_second_member else value
+
+
 def _without_notes(headers: Mapping[str, Data]) -> Headers:
-    if HEADER not in headers and PATHS_HEADER not in headers:
+    if _OWN_HEADERS.isdisjoint(headers):
         return headers
-    return {name: value for name, value in headers.items() if name not in (HEADER, PATHS_HEADER)} or None
+    return {name: value for name, value in headers.items() if name not in _OWN_HEADERS} or None
 
 
 def _types(named: dict[str, Any]) -> list[tuple[str | int, str | None]]:

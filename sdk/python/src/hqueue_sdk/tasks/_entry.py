@@ -13,6 +13,7 @@ from .._errors import Error
 from .._message import Receipt, key_hash, to_bytes
 from .._publish_call import Result, partition_field
 from .._threads import Action
+from . import _unique
 from ._request import NO_KEY, Request, draw_key
 
 MAX_JOBS = 1000
@@ -33,29 +34,31 @@ class Entry:
     caller: Caller
 
     def __init__(self, request: Request) -> None:
+        if request.unique:
+            request = _unique.marked(request)
         self.is_idempotent = request.idempotency_key is not None
         key = to_bytes(request.key) if request.key else b""
         due = b"" if request.delay is None and request.deliver_at is None else _put.due_fields(*_put.due_ms(request.delay, request.deliver_at))
-        unique = draw_key() if due else b""
+        idempotency = draw_key() if due else b""
         if request.idempotency_key is not None:
             request.check_combination()
-            unique = to_bytes(request.idempotency_key)
-            key = key or _NO_KEY + hashlib.sha256(unique).hexdigest()[:32].encode()
+            idempotency = to_bytes(request.idempotency_key)
+            key = key or _NO_KEY + hashlib.sha256(idempotency).hexdigest()[:32].encode()
         self.hash = key_hash(key) if key and (self.is_idempotent or not key.startswith(_NO_KEY)) else None
         """The hash of the key, or None if any partition will do."""
         self.order = None if due else self.hash
         """Jobs that have the same one are stored in order."""
-        self.needs_count = self.hash is not None and not unique
+        self.needs_count = self.hash is not None and not idempotency
         """Whether the client places it by its key."""
-        key = key or unique or draw_key()
+        key = key or idempotency or draw_key()
         self.fields = b""
         """The options of a delayed or idempotent job, which needs a request of its own. Other jobs join numbered batches."""
-        if unique:
-            self.fields = b"".join((_KEY, length(len(key)), key, _IDEMPOTENCY_KEY, length(len(unique)), unique, _ORDERED_BY_KEY, due))
+        if idempotency:
+            self.fields = b"".join((_KEY, length(len(key)), key, _IDEMPOTENCY_KEY, length(len(idempotency)), idempotency, _ORDERED_BY_KEY, due))
         if request.headers:
-            tail = _encode.message_tail(None if unique else key, request.headers)[0]
+            tail = _encode.message_tail(None if idempotency else key, request.headers)[0]
         else:
-            tail = STOP if unique else _BEFORE_KEY + length(len(key)) + key + STOP
+            tail = STOP if idempotency else _BEFORE_KEY + length(len(key)) + key + STOP
         self.message = b"".join((_encode.message_head(request.task), length(len(request.value)), request.value, tail))
         self.size = len(self.message) + len(self.fields)
         if self.size > _MAX_JOB_BYTES:

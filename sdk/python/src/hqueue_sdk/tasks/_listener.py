@@ -24,7 +24,7 @@ running_message: contextvars.ContextVar[Message | None] = contextvars.ContextVar
 
 
 def current_message() -> Message:
-    """Returns the message of the running task, with its `job_id`, `attempt`, `may_have_run`, `key`, `id` and `headers`.
+    """Returns the message of the running task, with its `job_id`, `attempt`, `is_last_attempt`, `may_have_run`, `key`, `id` and `headers`.
 
     Elsewhere, such as in a unit test that calls a task directly, it returns an empty message at its first attempt.
     """

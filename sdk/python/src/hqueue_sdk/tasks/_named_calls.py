@@ -1,4 +1,4 @@
-"""Retries the calls that the broker does not deduplicate: puts by name, cancels by name or id, and reads of a job's status.
+"""Retries the calls that the broker does not deduplicate: puts by name, cancels by name or id, and those that read or manage jobs.
 
 Everything here runs on the I/O thread.
 """
@@ -6,6 +6,7 @@ Everything here runs on the I/O thread.
 import asyncio
 import math
 import time
+from collections.abc import Callable
 from typing import Any
 
 from .. import _decode, _job_status
@@ -36,10 +37,22 @@ async def status(destination: Destination, arguments: list[bytes]) -> _job_statu
 
 
 class Tries:
-    """The tries of one call. Once one may have taken effect, another starts only before `repeatable_until`."""
+    """The tries of one call. Once one may have taken effect, another starts only before `repeatable_until`.
 
-    def __init__(self, destination: Destination, started: float, repeatable_until: float = math.inf, *, may_create: bool = False) -> None:
+    `check` gets each result, and can fail its try by raising an `Error`.
+    """
+
+    def __init__(
+        self,
+        destination: Destination,
+        started: float,
+        repeatable_until: float = math.inf,
+        *,
+        may_create: bool = False,
+        check: Callable[[Any], None] = lambda _: None,
+    ) -> None:
         self._destination = destination
+        self._check = check
         self._may_create = may_create
         self._started = started
         self._deadline = started + destination.retry_for
@@ -74,7 +87,9 @@ class Tries:
             try:
                 if self._may_create and self._destination.declaration.is_due:
                     await self._destination.declaration.send()
-                return await self._destination.brokers.call(method, returns, *arguments, patience=self._patience, progress=self._progress)
+                result = await self._destination.brokers.call(method, returns, *arguments, patience=self._patience, progress=self._progress)
+                self._check(result)
+                return result
             except Error as error:
                 if self._may_create and has_code(error, ErrorCode.NOT_FOUND):
                     self._may_create = False

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from .._message import Data, Receipt, to_bytes
+from . import _unique
 from ._request import Request, invent_key
 
 Row = tuple[str, str, str, str, str, float | None]
@@ -132,6 +133,8 @@ def parameters(queue: str, request: Request) -> Row:
     request.check()
     if request.delay and request.deliver_at is not None:
         raise ValueError("delay and deliver_at cannot be combined")
+    if request.unique:
+        request = _unique.marked(request)
     headers = {_text(name): _text(value) for name, value in (request.headers or {}).items()}
     key = _text(request.key or invent_key())
     return queue, request.task, request.value.decode(), key, json.dumps(headers), request.due_in() or None

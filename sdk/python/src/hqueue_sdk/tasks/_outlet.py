@@ -3,6 +3,7 @@
 from .. import _test_broker
 from .._blocking import Client
 from .._brokers import Brokers
+from ._manager import Manager
 from ._recording import Recorder
 from ._request import SetHeaders
 from ._sender import Sender
@@ -21,6 +22,10 @@ class Outlet:
     @property
     def target(self) -> Sender | Recorder:
         return self.recorder or self.sender
+
+    @property
+    def manager(self) -> Manager | Recorder:
+        return self.recorder or Manager(self.sender.destination)
 
     @property
     def sender(self) -> Sender:

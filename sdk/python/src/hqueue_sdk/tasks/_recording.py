@@ -1,7 +1,6 @@
 """Takes the place of the broker in an application's unit tests."""
 
 import itertools
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, replace
 from datetime import datetime, timedelta
@@ -11,15 +10,10 @@ from .. import _encode, _job_status, _put
 from .._errors import BrokerError, ErrorCode
 from .._message import Data, MessageId, Receipt, to_bytes
 from .._named import IfPending
-from . import _arguments, _outbox
-from ._request import Request
+from . import _arguments, _outbox, _unique
+from ._overview import JobCounts, Page
+from ._request import TRACING_HEADER, Request
 
-_TRACING_HEADER = re.compile(
-    "traceparent|tracestate|baggage|sentry-trace|b3|uber-trace-id|x-amzn-trace-id|x-cloud-trace-context|grpc-trace-bin|newrelic"
-    "|elastic-apm-traceparent|sw8|(x-b3|x-datadog|uberctx|ot-tracer|ot-baggage|x-instana|sw8)-.*",
-    re.IGNORECASE | re.ASCII,
-)
-"""A broker ignores these when it compares a repeat with the first job."""
 _CANCELLED = _job_status.JobStatus(state="skipped", reason="cancelled")
 
 
@@ -41,6 +35,8 @@ class Enqueued:
     every: float | timedelta | None = None
     idempotency_key: Data | None = None
     transaction: object = None
+    unique: bool = False
+    """It is also true if that is the task's default."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -73,6 +69,8 @@ class Recorder:
         """The handle for each name and key."""
         self._firsts: dict[object, tuple[object, Receipt]] = {}
         """The content and the receipt of the first job with each idempotency key."""
+        self._paused: set[str | None] = set()
+        """None stands for all tasks."""
         self._numbers = itertools.count(1)
 
     def put(self, request: Request) -> Receipt:
@@ -93,10 +91,13 @@ class Recorder:
         """A broker remembers idempotency keys by partition, and those of delayed jobs separately."""
         if request.idempotency_key is None:
             return receipt
+        idempotency_key = to_bytes(request.idempotency_key)
+        if request.unique:
+            request = _unique.marked(request)
         due = [each or 0 for each in _put.due_ms(request.delay, request.deliver_at)]
-        headers = {name: to_bytes(value) for name, value in (request.headers or {}).items() if not _TRACING_HEADER.fullmatch(name)}
+        headers = {name: to_bytes(value) for name, value in (request.headers or {}).items() if not TRACING_HEADER.fullmatch(name)}
         content = (request.task, request.value, headers, due)
-        slot = (to_bytes(request.key or ""), to_bytes(request.idempotency_key), any(due))
+        slot = (to_bytes(request.key or ""), idempotency_key, any(due))
         first_content, first = self._firsts.setdefault(slot, (content, receipt))
         if content != first_content:
             raise BrokerError(f"the idempotency key {request.idempotency_key!r} was already used for a different job", ErrorCode.INVALID)
@@ -154,4 +155,25 @@ class Recorder:
         return self.statuses.get(job_id or "", _job_status.RECORDED)
 
     async def astatus(self, job_id: str | None) -> _job_status.JobStatus:
+        return self.status(job_id)
+
+    # The methods below stand in for those of `Manager`. No recorded job is in any of the states that they are about.
+
+    async def counts(self, task: str | None) -> JobCounts:
+        return JobCounts(scheduled=0 if task is None else None, is_paused=None in self._paused or task in self._paused)
+
+    async def page(self, state: str, task: str | None, key: Data | None, cursor: str) -> Page:
+        return Page([], None)
+
+    async def retry_job(self, job_id: str | None) -> bool:
+        _job_status.id_field(0, job_id)
+        return False
+
+    async def pause(self, task: str | None) -> None:
+        self._paused.add(task)
+
+    async def unpause(self, task: str | None) -> None:
+        self._paused.discard(task)
+
+    async def wait(self, job_id: str | None, seconds: float) -> _job_status.JobStatus:
         return self.status(job_id)

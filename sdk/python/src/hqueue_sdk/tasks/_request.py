@@ -3,6 +3,7 @@
 import inspect
 import math
 import os
+import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -14,6 +15,12 @@ from .._named import IfPending, Naming
 
 NO_KEY = "hq-any-"
 """A key with this prefix tells a broker that the job has none."""
+TRACING_HEADER = re.compile(
+    "traceparent|tracestate|baggage|sentry-trace|b3|uber-trace-id|x-amzn-trace-id|x-cloud-trace-context|grpc-trace-bin|newrelic"
+    "|elastic-apm-traceparent|sw8|(x-b3|x-datadog|uberctx|ot-tracer|ot-baggage|x-instana|sw8)-.*",
+    re.IGNORECASE | re.ASCII,
+)
+"""These do not count when jobs are compared, for an idempotency key or for uniqueness."""
 
 SetHeaders = Callable[[dict[str, str]], object]
 
@@ -69,6 +76,7 @@ class Request:
     every: float | timedelta | None = None
     idempotency_key: Data | None = None
     transaction: object = None
+    unique: bool = False
 
     def with_value(self, value: bytes, headers: Mapping[str, Data] | None) -> Request:
         """A faster `dataclasses.replace`."""
@@ -108,6 +116,8 @@ class Request:
                 raise ValueError("an idempotency key has 1 to 255 bytes")
         if self.transaction is not None and self.has_naming:
             raise ValueError("transaction excludes a name and a schedule")
+        if self.unique and self.has_naming:
+            raise ValueError("unique excludes a name and a schedule: to override a task's default, pass unique=False")
 
     def encode_named(self, queue: str) -> bytes:
         return _named.arguments_of(queue, *self.named_fields())

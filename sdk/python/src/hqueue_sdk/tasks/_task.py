@@ -71,9 +71,9 @@ class Enqueuer[**P]:
 class Task[**P, R_co](Enqueuer[P]):
     """A function that `Tasks.task` has decorated. Calling it runs the function here, without a broker and without the hook."""
 
-    def __init__(self, outlet: Outlet, function: Callable[P, R_co], name: str, arguments: Arguments) -> None:
+    def __init__(self, outlet: Outlet, function: Callable[P, R_co], name: str, arguments: Arguments, *, unique: bool = False) -> None:
         functools.update_wrapper(self, function, updated=())
-        super().__init__(outlet, arguments, Request(task=name))
+        super().__init__(outlet, arguments, Request(task=name, unique=unique))
         self.name = name
         """The topic of its jobs."""
         self._function = function
@@ -103,12 +103,17 @@ class Task[**P, R_co](Enqueuer[P]):
         every: float | timedelta | None = None,
         idempotency_key: Data | None = None,
         transaction: object = None,
+        unique: bool | None = None,
     ) -> Enqueuer[P]:
         """Returns a way to enqueue with these arguments of `Queue.put`. By default, jobs with the same `key` run one at a time, in order.
 
         Without a key, a job with a `name` uses that as its key, and any other job runs in parallel with the rest of its task.
 
         A repeat with the same `idempotency_key` within the queue's deduplication window stores nothing, and its receipt says `duplicate`.
+
+        Jobs with `unique` are equal if they have the same task, key, arguments and headers, apart from tracing headers. Each is stored and
+        gets its own id, and they run one at a time. One is skipped, with the reason `duplicate`, if an equal job has started after it was
+        stored, and has succeeded. `unique` replaces the task's default, and excludes a name and a schedule.
 
         A name, an idempotency key and a transaction exclude each other.
 
@@ -139,5 +144,6 @@ class Task[**P, R_co](Enqueuer[P]):
             every=every,
             idempotency_key=idempotency_key,
             transaction=transaction,
+            unique=self._request.unique if unique is None else unique,
         )
         return Enqueuer(self._outlet, self._arguments, request)

@@ -2,7 +2,7 @@
 
 import contextlib
 import inspect
-from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator, Sequence
 from datetime import timedelta
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
@@ -12,13 +12,14 @@ from .._job_status import JobStatus
 from .._message import Data
 from .._policy import Missed, Policy
 from .._registration import Options
-from .._runtime import call_soon
+from .._runtime import block_on, call_soon, wait_on
 from .._subscriber import DEFAULT_CONCURRENCY
 from . import _bulk, _schedules
 from ._arguments import Arguments
 from ._async_runner import AsyncRunner
 from ._listener import Hook, Listener
 from ._outlet import Outlet
+from ._overview import JobCounts, ListedJob
 from ._recording import Recorder, Recording
 from ._request import Request, SetHeaders, check_set_headers
 from ._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, Sender, dedup_window_ms
@@ -27,6 +28,8 @@ from ._worker import Subscription, Worker
 
 P = ParamSpec("P")
 R = TypeVar("R")
+
+DEFAULT_WAIT_SECONDS = 30.0
 
 
 class _Decorator(Protocol):
@@ -41,7 +44,7 @@ class Tasks:
     - `partitions` applies if the queue has to be created.
     - `ttl` is how long the queue keeps finished jobs, by default 7 days. `dedup_window` is how long it remembers an idempotency key: from
       2 minutes, the default, to 24 hours. Both also apply to an existing queue, unless they are shorter or an operator has set its own.
-    - `retry_for` is the seconds for which an enqueue, a cancel or a status call is retried, at most 60. With 0, it is tried once.
+    - `retry_for` is the seconds for which an enqueue, or another call about jobs, is retried, at most 60. With 0, it is tried once.
     - `around` is called with each job's message, and returns a context manager in which the task runs. If that swallows an exception, the
       job has succeeded. The hook runs on the job's thread, and an async task sees the context variables that it has set.
     - `set_headers` is called with an empty dict, and what it puts there becomes headers of the job. It runs in the caller's context at each
@@ -109,6 +112,7 @@ class Tasks:
         every: float | timedelta | None = None,
         enqueue_only: bool = False,
         slots: int | None = None,
+        unique: bool = False,
     ) -> _Decorator: ...
 
     def task(
@@ -128,6 +132,7 @@ class Tasks:
         every: float | timedelta | None = None,
         enqueue_only: bool = False,
         slots: int | None = None,
+        unique: bool = False,
     ) -> Task[..., Any] | _Decorator:
         """Makes a function, which may be async, a task. `name` is the topic of its jobs, by default the function's name.
 
@@ -143,6 +148,8 @@ class Tasks:
         With `every`, or with `cron` in the IANA `time_zone`, `run` declares a schedule that calls it without arguments. With
         `missed="skip"`, an occurrence is skipped if a later one is waiting.
 
+        `unique` is the default for that argument of `Task.using`, so it matters where jobs are enqueued. It excludes a schedule.
+
         With `enqueue_only`, the function only gives the signature, and the jobs are left to other workers.
         """
         policy = Policy(attempts=attempts, retry_min=retry_min, retry_max=retry_max, timeout=timeout, expires=expires, missed=missed, slots=slots)
@@ -154,13 +161,13 @@ class Tasks:
             if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise TypeError("a task must be a function that is not a generator; to name it, use task(name=...)")
             topic = function.__name__ if name is None else name
-            task = Task(self._outlet, function, topic, Arguments(topic, function))
+            task = Task(self._outlet, function, topic, Arguments(topic, function), unique=unique)
             task._request.check()
             if task.name in self._tasks:
                 raise ValueError(f"there is already a task named {task.name!r}: give one of them another name")
             if is_scheduled:
                 value, headers = task._arguments.encode((), {})
-                schedule = Request(task=task.name, value=value, headers=headers, name=task.name, cron=cron, time_zone=time_zone, every=every)
+                schedule = Request(task=topic, value=value, headers=headers, name=topic, cron=cron, time_zone=time_zone, every=every, unique=unique)
                 schedule.check()
                 self._schedules[task.name] = schedule
             self._tasks[task.name] = task
@@ -216,10 +223,10 @@ class Tasks:
         Returns True if the job is now `skipped` with the reason `cancelled`, also on a repeated call. Returns False if it is unknown or
         has ended in another way. A dead letter stays. The call is safe to repeat, so it is retried for `retry_for` seconds.
 
-        A scheduled job needs the `produce` grant, and a due one `consume` for the subscriber `tasks`.
+        It needs the `operate` grant. For a scheduled job, `produce` is enough, and for a due one, `consume` for the subscriber `tasks`.
 
-        An invalid id raises the same errors as in `status`. It raises a `BrokerError` if the id belongs to a schedule, if the queue or a
-        grant is missing, or if the job is queued and the queue has had no worker yet.
+        An invalid id raises the same errors as in `status`. It raises a `BrokerError` if the id belongs to a schedule, or if the queue or a
+        grant is missing.
         """
         return self._outlet.target.cancel_job(job_id)
 
@@ -238,6 +245,81 @@ class Tasks:
     async def astatus(self, job_id: str | None) -> JobStatus:
         """Like `status`, for async code. It uses no thread while it waits."""
         return await self._outlet.target.astatus(job_id)
+
+    def wait(self, job_id: str | None, timeout: float | timedelta = DEFAULT_WAIT_SECONDS) -> JobStatus:
+        """Returns a job's status as soon as it is `succeeded`, `dead`, `skipped` or `unknown`. The id and the grant are as for `status`.
+
+        After `timeout`, in seconds or as a timedelta, it raises a `TimeoutError`, and the job goes on. If no broker answers, that takes a
+        second longer. A wait holds up no other call.
+        """
+        return block_on(self._outlet.manager.wait(job_id, _wait_seconds(timeout)))
+
+    async def await_job(self, job_id: str | None, timeout: float | timedelta = DEFAULT_WAIT_SECONDS) -> JobStatus:
+        """Like `wait`, for async code. It uses no thread while it waits."""
+        return await wait_on(self._outlet.manager.wait(job_id, _wait_seconds(timeout)))
+
+    def counts(self, task: str | None = None) -> JobCounts:
+        """Counts the jobs of the task with this name, or of all tasks. It scans nothing, and needs the `monitor` grant.
+
+        If a partition stays offline for `retry_for` seconds, it raises a `BrokerError` instead of returning figures that are too low.
+        """
+        return block_on(self._outlet.manager.counts(task))
+
+    async def acounts(self, task: str | None = None) -> JobCounts:
+        """Like `counts`, for async code. It uses no thread while it waits."""
+        return await wait_on(self._outlet.manager.counts(task))
+
+    def jobs(self, state: str, task: str | None = None, key: Data | None = None) -> Iterator[ListedJob]:
+        """Iterates over the jobs in a state of `JobStatus` other than `unknown`, and fetches a page of them whenever it needs one.
+
+        `task` and `key` select some of them, and an empty key selects those without one. Jobs that have ended come newest first, and the
+        others oldest first. It needs the `monitor` grant, and `operate` to select by key. An offline partition is an error, as in `counts`.
+        """
+        manager = self._outlet.manager
+        cursor: str | None = ""
+        while cursor is not None:
+            jobs, cursor = block_on(manager.page(state, task, key, cursor))
+            yield from jobs
+
+    async def ajobs(self, state: str, task: str | None = None, key: Data | None = None) -> AsyncIterator[ListedJob]:
+        """Like `jobs`, for `async for`. It uses no thread while it waits."""
+        manager = self._outlet.manager
+        cursor: str | None = ""
+        while cursor is not None:
+            jobs, cursor = await wait_on(manager.page(state, task, key, cursor))
+            for job in jobs:
+                yield job
+
+    def retry_job(self, job_id: str | None) -> bool:
+        """Gives a dead job new attempts, or runs a scheduled or retrying one now. It needs the `operate` grant.
+
+        Returns True also for a queued or running job, and False for one that has succeeded, was skipped or is unknown.
+        If a reply is lost, it raises an `Error` that is `maybe_stored`, because a repeat could retry the job twice.
+        """
+        return block_on(self._outlet.manager.retry_job(job_id))
+
+    async def aretry_job(self, job_id: str | None) -> bool:
+        """Like `retry_job`, for async code. It uses no thread while it waits."""
+        return await wait_on(self._outlet.manager.retry_job(job_id))
+
+    def pause(self, task: str | None = None) -> None:
+        """Keeps all workers from starting jobs of the task with this name, or of any task. It needs the `operate` grant.
+
+        Running jobs finish, and enqueues go on. Later jobs of the same key wait behind a paused one.
+        """
+        block_on(self._outlet.manager.pause(task))
+
+    async def apause(self, task: str | None = None) -> None:
+        """Like `pause`, for async code. It uses no thread while it waits."""
+        await wait_on(self._outlet.manager.pause(task))
+
+    def unpause(self, task: str | None = None) -> None:
+        """Ends the `pause` that had the same argument. So without one, a task that was paused by its name stays paused."""
+        block_on(self._outlet.manager.unpause(task))
+
+    async def aunpause(self, task: str | None = None) -> None:
+        """Like `unpause`, for async code. It uses no thread while it waits."""
+        await wait_on(self._outlet.manager.unpause(task))
 
     def run(self, *, concurrency: int | None = None, drain_timeout: float = 30.0, options: Options | None = None) -> None:
         """Runs jobs until `stop`, or on the main thread until SIGINT, SIGTERM or SIGHUP, and then drains. It declares the schedules.
@@ -292,6 +374,9 @@ class Tasks:
 
         `cancel_job` returns True for a job of this recording, whose status is then `skipped` with the reason `cancelled`. It returns False
         for any other id. Every other status is `unknown`.
+
+        `wait` returns that status at once, `counts` has only zeros, `jobs` is empty, and `retry_job` returns False. `pause` and `unpause`
+        change only `is_paused`.
         """
         previous = self._outlet.recorder
         recorder = Recorder()
@@ -300,3 +385,10 @@ class Tasks:
             yield recorder.recording
         finally:
             self._outlet.recorder = previous
+
+
+def _wait_seconds(timeout: float | timedelta) -> float:
+    seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+    if not (isinstance(seconds, int | float) and seconds >= 0):
+        raise ValueError(f"invalid timeout {timeout!r}: expected seconds or a timedelta, and not less than 0")
+    return seconds
