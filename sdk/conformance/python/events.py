@@ -53,7 +53,9 @@ def follow(value: str, message: Message) -> None:
     with lock:
         step = steps[handled[value]] if handled[value] < len(steps) else ""
         handled[value] += 1
-    if step == "fail":
+    if step == "last":
+        say("last-attempt", value, str(message.is_last_attempt).lower())
+    if step in ("fail", "last"):
         raise RuntimeError(f"failed {name}")
     if step == "busy":
         raise hqueue_sdk.Busy

@@ -66,6 +66,8 @@ def keywords(words: Sequence[str]) -> dict[str, Any]:
             found["idempotency_key"] = text
         elif name == "transaction":
             found[keyword] = CONNECTIONS[text]
+        elif name == "unique":
+            found[keyword] = text != "false"
         elif name in ("attempts", "slots"):
             found[keyword] = int(text)
         elif name in DURATIONS:
@@ -108,6 +110,30 @@ class Service:
 
     def status(self, job_id: str) -> str:
         return status_text(self._tasks.status(job_id))
+
+    def wait(self, job_id: str, milliseconds: str) -> str:
+        return status_text(self._tasks.wait(job_id, int(milliseconds) / 1000))
+
+    def counts(self, task: str | None = None) -> str:
+        counts = self._tasks.counts(task)
+        scheduled = "-" if counts.scheduled is None else counts.scheduled
+        return f"{scheduled} {counts.queued} {counts.running} {counts.retrying} {counts.dead} {str(counts.is_paused).lower()}"
+
+    def jobs(self, state: str, *words: str) -> str:
+        count = 0
+        for job in self._tasks.jobs(state, **keywords(words)):
+            say("job", job.job_id, job.task, job.key, job.status.state)
+            count += 1
+        return str(count)
+
+    def retry_job(self, job_id: str) -> str:
+        return str(self._tasks.retry_job(job_id)).lower()
+
+    def pause(self, task: str | None = None) -> None:
+        self._tasks.pause(task)
+
+    def unpause(self, task: str | None = None) -> None:
+        self._tasks.unpause(task)
 
     def together(self, file: str) -> None:
         jobs = read_jobs(file)
@@ -172,6 +198,9 @@ def main(queue: str, *declarations: str) -> None:
             say("return", *filter(None, [getattr(service, call.replace("-", "_"))(*arguments)]))
         except (hqueue_sdk.Error, ValueError) as error:
             print(error, file=sys.stderr)
-            say("raise", *(describe(error) if call == "enqueue" else [code(error)]))
+            if call == "wait" and isinstance(error, TimeoutError):
+                say("raise", "TIMEOUT")
+            else:
+                say("raise", *(describe(error) if call == "enqueue" else [code(error)]))
     service.close()
     say("closed")

@@ -187,6 +187,8 @@ class ScriptedBroker:
         self.owners = [self.address]
         self.is_down = False
         """While this is set, an attach ends its connection."""
+        self.answers: dict[str, list[bytes]] = {}
+        """The replies to further methods, in order. The last one of each is repeated."""
         self._refusals = 0
         self._streams: list[Stream] = []
         threading.Thread(target=self._accept, daemon=True).start()
@@ -232,13 +234,17 @@ class ScriptedBroker:
         method = method_of(call) or ""
         # A call starts with its kind, the length and name of its method, and a sequence id.
         header_end = 12 + len(method)
-        reply = self._replies().get(method)
+        reply = self._next_answer(method) or self._replies().get(method)
         kind = REPLY if reply else EXCEPTION
         channel.send(kind + call[4:header_end] + (reply or UNKNOWN_METHOD))
         if method != "attach":
             return None
         arguments = decode(io.BytesIO(call[header_end:]))
         return Stream(channel, arguments[idl.ATTACH_ARGS_REGISTRATION])
+
+    def _next_answer(self, method: str) -> bytes | None:
+        answers = self.answers.get(method, [None])
+        return answers.pop(0) if len(answers) > 1 else answers[0]
 
     def _replies(self) -> dict[str, bytes]:
         identity = record(
