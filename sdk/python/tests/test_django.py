@@ -24,7 +24,7 @@ DIRECT = """
 import asyncio
 from datetime import timedelta
 from django.utils import timezone
-from hqueue_sdk.django import astatus, job_id, key, status
+from hqueue_sdk.django import acancel_job, astatus, cancel_job, job_id, key, status, unique
 from shop.framework import task
 from shop.reports import report
 from shop.tasks import note, retried, write, write_async
@@ -34,7 +34,12 @@ assert status(write, job_id(later)).state == "scheduled"
 assert repr(later).startswith("TaskResult(task=") and job_id(later) not in repr(later)
 dummy = write.using(backend="dummy").enqueue()
 assert status(dummy.task, job_id(dummy)).state == "unknown"
-report.enqueue()
+assert not cancel_job(dummy.task, job_id(dummy))
+unwanted = write.using(run_after=later.task.run_after).enqueue("unwanted")
+assert asyncio.run(acancel_job(write, job_id(unwanted)))
+with unique():
+    report.enqueue()
+    asyncio.run(report.aenqueue())
 with key("acme"):
     with key(None):
         write.enqueue("a", "b", separator="-")
@@ -53,14 +58,14 @@ OUTBOX = """
 from datetime import timedelta
 from django.db import transaction
 from django.utils import timezone
-from hqueue_sdk.django import job_id, key
+from hqueue_sdk.django import job_id, key, unique
 from shop.tasks import write
 
 in_outbox = write.using(backend="outbox")
 with transaction.atomic():
     in_outbox.enqueue("rolled back")
     transaction.set_rollback(True)
-with transaction.atomic(), key("globex"):
+with transaction.atomic(), key("globex"), unique():
     in_outbox.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
     assert job_id(in_outbox.enqueue("committed", "100%")) is None
 """
@@ -141,9 +146,10 @@ def test_a_project(project):
 def check_the_keys(project, client):
     jobs = {message.topic: message for name in ("shop-default", "shop-mail") for message in client.queue(name).scan()}
     assert jobs["shop.tasks.retried"].key == jobs["shop.tasks.write_async"].key == "acme"
-    for keyless in (jobs["shop.tasks.write"], jobs["shop.reports.report"]):
-        assert keyless.key.startswith("hq-any-")
-        assert keyless.key == keyless.headers["django-task-id"].decode()
+    keyless = jobs["shop.tasks.write"]
+    assert keyless.key.startswith("hq-any-")
+    assert keyless.key == keyless.headers["django-task-id"].decode()
+    assert jobs["shop.reports.report"].key.startswith("hq-unique-")
     assert re.search(r'concurrency-per-key = "?3', project.broker.run("definitions", "shop-default"))
     assert 'keyless = "parallel"' in project.broker.run("definitions", "shop-default")
 
@@ -153,6 +159,7 @@ def check_the_outbox(project, queue):
     wait(lambda: "committed 100%" in project.notes() and not project.database.sql("SELECT * FROM hqueue_outbox.messages"))
     [relayed] = [message for message in queue.scan() if "hq-outbox" in message.headers]
     assert (relayed.key, relayed.json()) == ("globex", {"*": ["committed", "100%"]})
+    assert "hq-unique" in relayed.headers
     assert len(rows(project.broker, "delayed", "list", queue.name)) == 2
     assert len(project.notes()) == 5
 
@@ -221,17 +228,18 @@ def test_a_key_must_be_text():
 
 
 def test_the_manual(hqueue_broker, tmp_path):
-    settings, tasks, enqueue, keyed, status = re.findall(r"```python\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    settings, tasks, enqueue, keyed, unique, status = re.findall(r"```python\n(.*?)```", MANUAL.read_text(), re.DOTALL)
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/__init__.py").touch()
     (tmp_path / "shop/tasks.py").write_text(tasks)
     (tmp_path / "settings.py").write_text(settings)
     (tmp_path / "manage.py").write_text((PROJECT / "manage.py").read_text())
     project = Project(tmp_path, django6(), hqueue_broker)
-    assert project.shell(enqueue + keyed + status) == ["queued"]
+    assert project.shell(enqueue + keyed + unique + status) == ["queued", "True"]
     with project.manage("hqueue_worker", "--queue", "mail") as worker:
         wait_until_consumed(hqueue_broker, "shop-mail")
         worker.terminate()
         # The lines of concurrent jobs can run together.
-        assert "Welcome, ann@example.com: attempt 1" in "".join(output_of(worker))
+        printed = "".join(output_of(worker))
+    assert [printed.count(f"Welcome, {name}@example.com: attempt 1") for name in ("ann", "erin", "dave")] == [1, 1, 0]
     assert len(rows(hqueue_broker, "delayed", "list", "shop-mail")) == 1

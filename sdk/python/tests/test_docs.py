@@ -117,6 +117,8 @@ def test_a_worker_runs_the_first_job(hqueue_broker: Broker, tmp_path: Path, head
 PRINTS = [
     r"^queued\nTrue\nmail to ann@example.com: attempt 1$",
     "^100\nFalse True$",
+    r"\Aindexed 7\n\Z",
+    '^True\n{"report":17} queued\nno worker has run it yet$',
     "^encoded 1\nencoded 2$",
     r"^2 \d+:\d+ False\n\d+:\d+$",
     "^True\nTrue True$",

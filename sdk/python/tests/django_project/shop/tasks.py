@@ -5,6 +5,7 @@ from django.db import connection
 from django.dispatch import receiver
 
 from hqueue_sdk.django import job_id
+from hqueue_sdk.tasks import current_message
 
 from .framework import signals, task
 
@@ -26,7 +27,7 @@ async def write_async(text):
 
 @task(takes_context=True)
 def retried(context, text):
-    if context.attempt == 1:
+    if not current_message().is_last_attempt:
         raise RuntimeError("not yet")
     note(f"{text} {context.attempt} {context.task_result.id} {job_id(context.task_result)}")
 
