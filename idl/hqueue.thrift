@@ -1098,7 +1098,9 @@ struct TJobSelector {
   /** The topic, which is the name of the task. */
   1: optional binary topic,
   /** An empty key selects the jobs that have none, or an invented one (hq-any-...). */
-  2: optional binary key
+  2: optional binary key,
+  /** Lets cancelJobs and retryJobs take a selector without a topic and a key, which selects every job. */
+  3: optional bool all
 }
 
 /** The result of one call of cancelJobs or retryJobs. */

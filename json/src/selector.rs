@@ -74,7 +74,7 @@ impl From<TJobSelector> for JobSelector {
 
 impl From<&JobSelector> for TJobSelector {
     fn from(selector: &JobSelector) -> Self {
-        Self::new(selector.topic.clone(), selector.key.clone())
+        Self::new(selector.topic.clone(), selector.key.clone(), None)
     }
 }
 

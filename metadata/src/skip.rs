@@ -23,6 +23,9 @@ pub(crate) struct SkipFields {
     topic: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
+    /// Confirms that it has neither a topic nor a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    all: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     to: Option<String>,
     /// Takes the place of `to`, so that a broker that does not know this limit ignores the entry instead of matching more.
@@ -49,6 +52,7 @@ impl SkipFields {
         Self {
             topic: skip.topic.map(text),
             key: skip.key.map(text),
+            all: (skip.topic.is_none() && skip.key.is_none()).then_some(true),
             to: skip.released_below.is_none().then(|| skip.to.to_string()),
             released: skip.released_below.map(|below| ReleasedFields { to: skip.to.to_string(), below }),
         }
@@ -61,7 +65,7 @@ impl SkipFields {
         let to = released.map(|released| &released.to).or(self.to.as_ref())?.parse().ok()?;
         let skip = PendingSkip::new(hash(self.topic.as_deref())?, hash(self.key.as_deref())?, to);
         let released_below = released.map(|released| released.below);
-        (skip.topic.is_some() || skip.key.is_some()).then_some(PendingSkip { released_below, ..skip })
+        (skip.topic.is_some() || skip.key.is_some() || self.all == Some(true)).then_some(PendingSkip { released_below, ..skip })
     }
 }
 
@@ -95,7 +99,10 @@ mod tests {
         let expected = Progress {
             skipped: vec![MessageId::new(5, 0), MessageId::new(9, 2)],
             cancelled: vec![MessageId::new(6, 1)],
-            cancels: vec![PendingSkip { released_below: Some(40), ..PendingSkip::new(None, Some(1), MessageId::new(7, 1)) }],
+            cancels: vec![
+                PendingSkip { released_below: Some(40), ..PendingSkip::new(None, Some(1), MessageId::new(7, 1)) },
+                PendingSkip::new(None, None, MessageId::new(4, 5)),
+            ],
             ..Progress::default()
         };
         assert_eq!(Progress::from_payload(&payload, MessageId::MIN), expected);

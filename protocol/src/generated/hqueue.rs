@@ -7903,13 +7903,16 @@ pub struct TJobSelector {
   pub topic: Option<Vec<u8>>,
   /// An empty key selects the jobs that have none, or an invented one (hq-any-...).
   pub key: Option<Vec<u8>>,
+  /// Lets cancelJobs and retryJobs take a selector without a topic and a key, which selects every job.
+  pub all: Option<bool>,
 }
 
 impl TJobSelector {
-  pub fn new<F1, F2>(topic: F1, key: F2) -> TJobSelector where F1: Into<Option<Vec<u8>>>, F2: Into<Option<Vec<u8>>> {
+  pub fn new<F1, F2, F3>(topic: F1, key: F2, all: F3) -> TJobSelector where F1: Into<Option<Vec<u8>>>, F2: Into<Option<Vec<u8>>>, F3: Into<Option<bool>> {
     TJobSelector {
       topic: topic.into(),
       key: key.into(),
+      all: all.into(),
     }
   }
 }
@@ -7919,6 +7922,7 @@ impl TSerializable for TJobSelector {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Vec<u8>> = None;
     let mut f_2: Option<Vec<u8>> = None;
+    let mut f_3: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -7934,6 +7938,10 @@ impl TSerializable for TJobSelector {
           let val = i_prot.read_bytes()?;
           f_2 = Some(val);
         },
+        3 => {
+          let val = i_prot.read_bool()?;
+          f_3 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -7944,6 +7952,7 @@ impl TSerializable for TJobSelector {
     let ret = TJobSelector {
       topic: f_1,
       key: f_2,
+      all: f_3,
     };
     Ok(ret)
   }
@@ -7960,6 +7969,11 @@ impl TSerializable for TJobSelector {
       o_prot.write_bytes(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.all {
+      o_prot.write_field_begin(&TFieldIdentifier::new("all", TType::Bool, 3))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7970,6 +7984,7 @@ impl Default for TJobSelector {
     TJobSelector{
       topic: Some(Vec::new()),
       key: Some(Vec::new()),
+      all: Some(false),
     }
   }
 }

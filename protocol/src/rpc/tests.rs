@@ -57,7 +57,7 @@ samples! {
     TListedJob = TListedJob::new(TJobStatus::sample(), b"mail".to_vec(), Vec::new(), vec![0, 255], 7);
     TJobPage = TJobPage::new(vec![TListedJob::sample()], "h".to_owned(), vec!["down".to_owned()]);
     TJobs = TJobs::new(vec![TJob::default()], Vec::new(), true, false, vec!["down".to_owned()], Vec::new(), false, 7, true);
-    TJobSelector = TJobSelector::new(b"mail".to_vec(), Vec::new());
+    TJobSelector = TJobSelector::new(b"mail".to_vec(), Vec::new(), None);
     TSkippedJobs = TSkippedJobs::new(3, 2, true, 1, false);
     TDelayedPage = TDelayedPage::new(Vec::<TDelayedPut>::sample(), "h".to_owned());
     TCancelledJobs = TCancelledJobs::new(3, 2, 1, "h".to_owned());

@@ -416,6 +416,7 @@ export const JOBS_MATCHING_EXACT = 9;
 // TJobSelector
 export const JOB_SELECTOR_TOPIC = 1;
 export const JOB_SELECTOR_KEY = 2;
+export const JOB_SELECTOR_ALL = 3;
 
 // TChangedJobs
 export const CHANGED_JOBS_JOBS = 1;

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use hqueue_json::JobSelector;
 use hqueue_metadata::Ordering;
-use hqueue_protocol::generated::{TEndedWaits, TInterrupted, TSkippedJobs, TSkippedKey};
+use hqueue_protocol::generated::{TEndedWaits, TInterrupted, TJobSelector, TSkippedJobs, TSkippedKey};
 use hqueue_protocol::rpc;
 use tokio::time::{Instant, sleep};
 
@@ -44,7 +44,7 @@ impl SelectedJobs {
     }
 
     pub async fn skip(&self, context: RequestContext, args: rpc::SkipJobsArgs) -> Result<TSkippedJobs, Refusal> {
-        let selector = read_selector(args.selector)?;
+        let selector = read_selector(TJobSelector { all: None, ..args.selector })?;
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let plan = self.plan(&queue, &args.subscriber, selector.clone(), skip_or_count(args.dry_run)).await?;
         let (skipped, (delayed, is_delayed_exact)) =
@@ -54,7 +54,7 @@ impl SelectedJobs {
     }
 
     pub async fn resume(&self, _: RequestContext, args: rpc::ResumeJobsArgs) -> Result<TEndedWaits, Refusal> {
-        let selector = read_selector(args.selector)?;
+        let selector = read_selector(TJobSelector { all: None, ..args.selector })?;
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let plan = self.plan(&queue, &args.subscriber, selector, JobCommand::Resume).await?;
         let resumed = self.run(&queue, plan).await?;

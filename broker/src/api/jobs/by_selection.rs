@@ -133,6 +133,9 @@ impl SelectionChanges {
         if selector.only_key().is_some_and(<[u8]>::is_empty) {
             return Err(Refusal::invalid("an empty key would select every job that has no key: give a task too"));
         }
+        if selector.selects_all() {
+            self.broker.router.placement().require_upgraded("selecting all jobs")?;
+        }
         let cursor = (!cursor.is_empty()).then(|| Cursor::decode(cursor, verb, is_dry_run)).transpose()?;
         let record = self.records.require(&queue, &subscriber).await?;
         let router = &self.broker.router;

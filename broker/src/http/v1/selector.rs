@@ -23,6 +23,6 @@ impl Example for Selector {
 
 impl From<Selector> for TJobSelector {
     fn from(selector: Selector) -> Self {
-        Self::new(selector.topic.map(String::into_bytes), selector.key.map(String::into_bytes))
+        Self::new(selector.topic.map(String::into_bytes), selector.key.map(String::into_bytes), None)
     }
 }

@@ -182,7 +182,7 @@ async fn cancel_after_crash(scene: &Scene, brokers: Vec<Broker>) -> (usize, Vec<
     let brokers = join_all(brokers.into_iter().map(|broker| broker.crash(&scene.cluster, PROMPTLY))).await;
     sleep(PROMPTLY).await;
     assert_eq!(lag(scene).await, 1);
-    cancel_selection(scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+    cancel_selection(scene, TJobSelector::new(Vec::from(MAIL), None, None)).await;
     (job, brokers)
 }
 
@@ -228,7 +228,7 @@ fn without_a_history_a_removed_letter_does_not_make_a_cancelled_job_a_success() 
         let job = put_dead(&scene, MAIL).await;
         pause_mail(&scene).await;
         seek(&scene, 0, false).await;
-        cancel_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+        cancel_selection(&scene, TJobSelector::new(Vec::from(MAIL), None, None)).await;
         sleep(MINUTE).await;
         assert_eq!((runs(&scene, job), letters(&scene).await, lag(&scene).await), (1, 0, 0));
         let _brokers = join_all(brokers.into_iter().map(|broker| broker.crash(&scene.cluster, PROMPTLY))).await;
@@ -244,7 +244,7 @@ fn a_job_whose_death_a_crash_has_undone_loses_its_letter_when_its_task_is_cancel
         let (job, _brokers) = cancel_after_crash(&scene, brokers).await;
         assert_eq!(letters(&scene).await, 1);
         // The letter stays until the workers have reported.
-        retry_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+        retry_selection(&scene, TJobSelector::new(Vec::from(MAIL), None, None)).await;
         scene.start_workers();
         sleep(MINUTE).await;
         assert_eq!(scene.status(job).await, CANCELLED);
@@ -261,7 +261,7 @@ fn a_failure_that_is_reported_after_a_crash_does_not_undo_the_cancellation_of_a_
         let _brokers = join_all(brokers.into_iter().map(|broker| broker.crash(&scene.cluster, millis(0..500)))).await;
         // The worker's report is applied only after the grace period, so both commands come before it.
         while !scene.status(job).await.starts_with("queued") || letters(&scene).await > 0 {
-            retry_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+            retry_selection(&scene, TJobSelector::new(Vec::from(MAIL), None, None)).await;
         }
         assert_eq!(cancel(&scene, job).await, Some(true));
         sleep(MINUTE).await;
@@ -343,7 +343,7 @@ fn a_running_retry_is_listed_after_its_message_has_expired() {
         unpause_mail(&scene).await;
         await_status(&scene, job, "running").await;
         sleep(PROMPTLY).await;
-        let (running, _warnings) = list(&scene, "running", &TJobSelector::new(None, None)).await;
+        let (running, _warnings) = list(&scene, "running", &TJobSelector::new(None, None, None)).await;
         assert_eq!(running.into_iter().map(|(number, _)| number).collect::<Vec<_>>(), [job]);
     });
 }

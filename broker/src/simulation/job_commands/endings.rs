@@ -39,7 +39,7 @@ fn kill_workers(scene: &mut Scene) {
 }
 
 async fn cancel_mail(scene: &Scene) {
-    cancel_selection(scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+    cancel_selection(scene, TJobSelector::new(Vec::from(MAIL), None, None)).await;
 }
 
 /// Keeps the checkpoint from passing the later jobs.
@@ -101,7 +101,7 @@ fn a_cancel_in_several_calls_takes_the_jobs_of_its_first_call_wherever_they_are_
             scene.put(delayed(MAIL, NEXT_DAY_MS)).await,
         ];
         let call = async |cursor| {
-            let selector = TJobSelector::new(Vec::from(MAIL), None);
+            let selector = TJobSelector::new(Vec::from(MAIL), None, None);
             let args = rpc::CancelJobsArgs { queue_name: "q".into(), subscriber: Vec::new(), selector, cursor, dry_run: false };
             scene.cluster.call::<rpc::CancelJobs>(args).await.cursor
         };
@@ -129,7 +129,7 @@ fn a_cancel_in_several_calls_leaves_a_later_retry_that_has_failed_since() {
         let cursor = URL_SAFE_NO_PAD.encode(cursor.to_string());
         assert_eq!(retry(&scene, job).await, Some(true));
         await_status(&scene, job, "retrying/backoff").await;
-        let selector = TJobSelector::new(Vec::from(MAIL), None);
+        let selector = TJobSelector::new(Vec::from(MAIL), None, None);
         let args = rpc::CancelJobsArgs { queue_name: "q".into(), subscriber: Vec::new(), selector, cursor, dry_run: false };
         assert_eq!(scene.cluster.call::<rpc::CancelJobs>(args).await.jobs, Some(0));
         await_status(&scene, job, "succeeded").await;

@@ -41,7 +41,7 @@ pub(super) async fn compare_with_statuses(scene: &Scene) -> Vec<String> {
     let mut differences = Vec::new();
     let mut listed = BTreeMap::<usize, Vec<(String, &str)>>::new();
     for state in STATES {
-        let (statuses, warnings) = list(scene, state, &TJobSelector::new(None, None)).await;
+        let (statuses, warnings) = list(scene, state, &TJobSelector::new(None, None, None)).await;
         differences.extend(warnings);
         for (number, status) in statuses {
             listed.entry(number).or_default().push((status.job_i_d.unwrap(), state));

@@ -45,10 +45,10 @@ fn random_selector() -> TJobSelector {
     let task = fastrand::choice([MAIL, REPORT, EXPIRING]).map(Vec::from);
     let key = fastrand::choice(KEYS).map(Vec::from);
     match fastrand::u8(..4) {
-        0 => TJobSelector::new(task, None),
-        1 => TJobSelector::new(None, key),
-        2 => TJobSelector::new(task, key),
-        _ => TJobSelector::new(task, Vec::new()),
+        0 => TJobSelector::new(task, None, None),
+        1 => TJobSelector::new(None, key, None),
+        2 => TJobSelector::new(task, key, None),
+        _ => TJobSelector::new(task, Vec::new(), None),
     }
 }
 

@@ -20,7 +20,7 @@ fn a_long_job_of_a_cancelled_key_does_not_block_further_cancels() {
         let job = scene.put(Plan { key: Some("0"), run_time: 30 * MINUTE, ..Plan::of(REPORT) }).await;
         await_status(&scene, job, "running").await;
         for key in 0..300 {
-            let selector = TJobSelector::new(None, key.to_string().into_bytes());
+            let selector = TJobSelector::new(None, key.to_string().into_bytes(), None);
             let args = rpc::CancelJobsArgs {
                 queue_name: "q".into(),
                 subscriber: Vec::new(),
@@ -49,7 +49,7 @@ fn the_retries_of_deferred_keys_leave_room_for_the_others() {
         for key in keys {
             scene.put(Plan { key: Some(key), failures: 20, failure: DEFERRED, ..Plan::of(REPORT) }).await;
         }
-        retry_selection(&scene, TJobSelector::new(Vec::from(MAIL), None)).await;
+        retry_selection(&scene, TJobSelector::new(Vec::from(MAIL), None, None)).await;
         sleep(Duration::from_secs(2)).await;
         assert_eq!(scene.status(other).await, "succeeded");
         scene.cluster.drained_within("q", 5 * MINUTE).await;

@@ -506,6 +506,7 @@ const (
 const (
 	JobSelectorTopic = 1
 	JobSelectorKey   = 2
+	JobSelectorAll   = 3
 )
 
 // TChangedJobs

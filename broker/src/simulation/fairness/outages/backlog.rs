@@ -14,7 +14,7 @@ use crate::simulation::seeds::{seeds, simulate};
 const SLOW_RETRIES: [(&str, &str); 2] = [("retry-min", "1h"), ("retry-max", "1h")];
 
 fn selector(task: usize) -> TJobSelector {
-    TJobSelector { topic: Some(topic(task)), key: None }
+    TJobSelector { topic: Some(topic(task)), key: None, all: None }
 }
 
 /// The ready, running and waiting jobs of a task together.

@@ -420,6 +420,7 @@ final class FieldIds {
   // TJobSelector
   static final int JOB_SELECTOR_TOPIC = 1;
   static final int JOB_SELECTOR_KEY = 2;
+  static final int JOB_SELECTOR_ALL = 3;
 
   // TChangedJobs
   static final int CHANGED_JOBS_JOBS = 1;
