@@ -7,13 +7,13 @@ use std::fmt;
 use ring::digest::{Context, SHA256};
 use serde_json::value::RawValue;
 
-use crate::key::KEY_HEADER;
+use crate::key::{KEY_HEADER, is_invented};
 use crate::stored::{StoredMessage, is_tracing_header};
 
 /// The header that makes a job unique. Its value is the job's [`UniqueHash`].
 pub const UNIQUE_HEADER: &str = "hq-unique";
 /// Starts the key of a unique job that has no other. Unlike an invented key, it chooses a partition and orders its jobs.
-pub const UNIQUE_KEY_PREFIX: &str = "hq-unique-";
+const KEY_PREFIX: &str = "hq-unique-";
 
 /// The key and the hash are no further headers. The others have an id that differs in every job.
 const IGNORED_HEADERS: [&str; 5] = [KEY_HEADER, UNIQUE_HEADER, "hq-delayed", "hq-outbox", "django-task-id"];
@@ -30,7 +30,7 @@ impl UniqueHash {
     /// The hash that a producer sends. `key` is empty if the job has none. A value that is not JSON counts as it is.
     #[must_use]
     pub fn new<'a>(task: &[u8], key: &[u8], value: &[u8], headers: impl IntoIterator<Item = (&'a str, &'a [u8])>) -> Self {
-        Self::of_parts(&[task, key, &with_sorted_members(value)], headers)
+        Self::of_parts(&[task, real_key(key).unwrap_or_default(), &with_sorted_members(value)], headers)
     }
 
     /// The broker's own hash of a stored job, or `None` if that is not unique. It is not the one in the header, which any producer can
@@ -42,10 +42,10 @@ impl UniqueHash {
         Some(Self::of_parts(&[claimed, message.topic, key, &with_sorted_members(message.value)], message.headers()))
     }
 
-    /// The key of a job that has no other.
+    /// The key that the job is stored with, if it was given this one.
     #[must_use]
-    pub fn key(self) -> String {
-        format!("{UNIQUE_KEY_PREFIX}{self}")
+    pub fn key(self, given: &[u8]) -> Vec<u8> {
+        real_key(given).map_or_else(|| format!("{KEY_PREFIX}{self}").into_bytes(), Vec::from)
     }
 
     fn of_parts<'a>(parts: &[&[u8]], headers: impl IntoIterator<Item = (&'a str, &'a [u8])>) -> Self {
@@ -70,6 +70,11 @@ impl fmt::Display for UniqueHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", u128::from_be_bytes(self.0))
     }
+}
+
+/// A handler may pass on the invented key of its own job.
+fn real_key(key: &[u8]) -> Option<&[u8]> {
+    Some(key).filter(|key| !key.is_empty() && !is_invented(key))
 }
 
 /// The same JSON without spaces, and with sorted members. Numbers keep their digits, because two that differ may round to one float.

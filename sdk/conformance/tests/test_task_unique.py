@@ -48,6 +48,7 @@ def test_the_hash_covers_the_task_the_key_the_arguments_and_the_headers(broker: 
         "index é key=doc-7": marks("index", "é", "doc-7"),
         "index é header=b=1 header=a=2": marks("index", "é", a="2", b="1"),
         f"index é header=a=2 {ignored} header=b=1": marks("index", "é", a="2", b="1"),
+        "index é key=hq-any-1 header=hq-unique=copied": marks("index", "é"),
         "index é delay=1": marks("index", "é"),
         "index é idempotency=i": marks("index", "é"),
     }
@@ -103,3 +104,8 @@ def test_a_backlog_of_equal_jobs_runs_once(broker: Broker, serve: Serve) -> None
     assert outcomes == [["succeeded", "-"], *[["skipped", "duplicate"]] * 4, ["succeeded", "-"]]
     assert sorted(service.finish().values("begin")) == ["a", "b"]
     assert service.logged("ERROR") == []
+
+
+def test_a_copied_header_makes_no_job_unique(broker: Broker, serve: Serve) -> None:
+    serve(broker.url, "index").enqueue("index a key=k header=hq-unique=copied")
+    assert stored_marks(broker) == {(None, "k"): 1}

@@ -23,6 +23,8 @@ type Job struct {
 // Job encodes a job without enqueueing it. If it is invalid, [Registry.EnqueueMany] reports that.
 func (t *Task[A]) Job(argument A, options JobOptions) Job {
 	options.Headers = maps.Clone(options.Headers)
+	// A handler may pass on the headers of its own job.
+	delete(options.Headers, uniqueHeader)
 	value, err := encode(argument, t.registry.config.LossyArguments)
 	if err == nil && options.IdempotencyKey != "" {
 		value, err = canonical(value)

@@ -7,8 +7,10 @@ import (
 	"encoding/hex"
 	"maps"
 	"slices"
+	"strings"
 
 	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/bridge"
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
@@ -44,6 +46,9 @@ func makeUnique(put *hqueue.Put, applicationKey string) error {
 	arguments, err := canonical(put.Value)
 	if err != nil {
 		return err
+	}
+	if strings.HasPrefix(applicationKey, bridge.NoKeyPrefix) {
+		applicationKey = ""
 	}
 	hash := uniqueHash(put.Topic, applicationKey, arguments, put.Headers)
 	// The job's options share the map, and a recording shows them as they were given.

@@ -33,6 +33,11 @@ public final class Job {
     this.task = task;
     options = given.copy();
     options.check(task.policy);
+    // A handler may pass on the headers and the key of its own job.
+    options.headers.remove(UNIQUE_HEADER);
+    if (isUnique() && options.key != null && options.key.startsWith(INVENTED_KEY_PREFIX)) {
+      options.key = null;
+    }
     String hash = isUnique() ? JobHashes.ofUnique(task.getName(), options.key, json, options.headers) : null;
     if (options.name != null) {
       key = Limits.keyOfNamed(options.name, options.key);
