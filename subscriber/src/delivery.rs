@@ -60,6 +60,12 @@ impl Delivery {
         self.attempt
     }
 
+    /// Whether a failure of this run makes the job dead. It is false unless the consumer runs [tasks](crate::tasks).
+    #[must_use]
+    pub const fn is_last_attempt(&self) -> bool {
+        self.is_last_attempt
+    }
+
     /// Whether one of the messages may have run before, for example on a worker that crashed, which need not count as an
     /// [attempt](Self::attempt). It can be true for a first run, and always is for a listening subscriber.
     #[must_use]

@@ -111,6 +111,7 @@ fn add_option(options: JobOptions, word: &str) -> Result<JobOptions, Error> {
         ("key", key) => options.key(key),
         ("idempotency", key) => options.idempotency_key(key),
         ("transaction", "fake" | "autocommit") => options,
+        ("unique", choice) => options.unique(choice == "true"),
         ("name", name) => options.name(name),
         ("delay", time) => options.delay(millis(time)?),
         ("every", time) => options.every(millis(time)?),

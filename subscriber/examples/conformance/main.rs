@@ -2,6 +2,7 @@
 
 mod calls;
 mod enqueue;
+mod manage;
 mod tasks;
 
 use std::collections::HashMap;
@@ -158,6 +159,10 @@ impl MessageListener for Script {
             Some("fail") => return Err(ConsumeError::failed(format!("failed {name}"))),
             Some("busy") => return Err(ConsumeError::Busy),
             Some("show") => println!("may-have-run {value} {}", Delivery::current().is_none_or(|job| job.may_have_run())),
+            Some("last") => {
+                println!("last-attempt {value} {}", Delivery::current().is_some_and(|job| job.is_last_attempt()));
+                return Err(ConsumeError::failed(format!("failed {name}")));
+            }
             Some("id") => println!("job-id {value} {}", message.job_id()),
             Some("reject") => return Err(ConsumeError::rejected(format!("rejected {name}"))),
             Some(step) if step.starts_with("busy") => {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Script, code, enqueue, input, invalid, status_words, variable};
+use super::{Script, code, enqueue, input, invalid, manage, status_words, variable};
 
 const END_IF_HUNG: &str = "hung=end";
 
@@ -89,8 +89,10 @@ where
             ("expires", time) => task = task.expires(millis(time)?),
             ("missed", "run") => task = task.missed(Missed::Run),
             ("missed", "skip") => task = task.missed(Missed::Skip),
-            ("every", time) => worker = worker.schedule(&Task::new(task.name()), &(), &JobOptions::new().every(millis(time)?))?,
-            ("untyped", "") => {}
+            ("every", time) => {
+                worker = worker.schedule(&task_named(task.name()), &(), &JobOptions::new().every(millis(time)?))?
+            }
+            ("untyped" | "unique", "") => {}
             ("enqueue-only", "") => has_handler = false,
             _ => return Err(invalid("unknown option")),
         }
@@ -123,6 +125,7 @@ async fn interpret(mut tasks: Tasks, start: oneshot::Sender<String>) {
         match call(&mut tasks, &line.split(' ').collect::<Vec<_>>(), &mut start).await {
             Ok(Some(result)) => println!("return {result}"),
             Ok(None) => println!("return"),
+            Err(Error::Closed) if line.starts_with("wait ") => println!("raise TIMEOUT"),
             Err(error) if line.starts_with("enqueue ") => println!("raise {}", enqueue::describe(&error)),
             Err(error) => println!("raise {}", code(&error)),
         }
@@ -153,13 +156,15 @@ async fn call(tasks: &mut Tasks, words: &[&str], start: &mut Option<oneshot::Sen
             start.take().ok_or_else(|| invalid("the worker has been started"))?.send(settings.join(" ")).map_err(invalid)?;
             Ok(None)
         }
-        _ => Err(invalid("unknown call")),
+        _ => manage::call(tasks, words).await.inspect_err(|error| eprintln!("{error}")),
     }
 }
 
 /// An application's tasks have constant names.
 pub fn task_named<A>(name: &str) -> Task<A> {
-    Task::new(name.to_owned().leak())
+    let task = Task::new(name.to_owned().leak());
+    let is_unique = |declaration: String| declaration.split(',').next() == Some(name) && declaration.contains(",unique");
+    if std::env::args().any(is_unique) { task.unique() } else { task }
 }
 
 pub fn option(word: &str) -> (&str, &str) {

@@ -45,6 +45,12 @@ impl JobState {
         }
     }
 
+    /// False while the job is scheduled, queued, running or retrying.
+    #[must_use]
+    pub const fn has_ended(self) -> bool {
+        !matches!(self, Self::Scheduled | Self::Queued | Self::Running | Self::Retrying)
+    }
+
     pub(super) fn read(name: &str) -> Self {
         let known = [Self::Scheduled, Self::Queued, Self::Running, Self::Retrying, Self::Succeeded, Self::Dead, Self::Skipped];
         known.into_iter().find(|state| state.as_str() == name).unwrap_or(Self::Unknown)

@@ -20,7 +20,7 @@ const MAX_WINDOW: Duration = Duration::from_secs(24 * 3600);
 /// A missing queue is created on first use, which needs the `admin` grant.
 #[derive(Clone, Debug)]
 pub struct Tasks {
-    connection: Connection,
+    pub(super) connection: Connection,
     pub(super) recording: Option<Recording>,
 }
 
@@ -142,10 +142,9 @@ impl Tasks {
     /// Returns true if the job is now skipped with the reason `cancelled`, also if an earlier call has done that, so it is safe to
     /// repeat. Returns false if the job has ended in another way, or is unknown.
     ///
-    /// It fails with [`WrongState`](crate::ErrorCode::WrongState) for the next run of a schedule, and for a queued job if no worker has
-    /// ever started.
+    /// It fails with [`WrongState`](crate::ErrorCode::WrongState) for the next run of a schedule.
     ///
-    /// A scheduled job needs the `produce` grant, a due one `consume`, and a dead one that is being retried `admin`.
+    /// It needs the `operate` grant. For a scheduled job, `produce` is enough, and for a due one, `consume`.
     pub async fn cancel_job(&self, job_id: &str) -> Result<bool, Error> {
         match &self.recording {
             Some(recording) => recording.cancel_job(job_id),

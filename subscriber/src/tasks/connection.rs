@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use hqueue_protocol::rpc::Method;
 use tokio::sync::OnceCell;
 
 use super::put::JobPut;
 use super::retry::{Attempt, Retry};
 use super::send::Feeders;
+use super::wait::Waiters;
 use super::{SUBSCRIBER, environment};
 use crate::put::Waiter;
 use crate::{Admin, DelayedPut, Error, ErrorCode, HQueue, JobStatus, Published, Queue, QueueSpec};
@@ -23,6 +25,7 @@ pub(super) struct Connection {
     client: Arc<OnceCell<HQueue>>,
     queue: Arc<OnceCell<Queue>>,
     feeders: Arc<Feeders>,
+    pub(super) waiters: Arc<Waiters>,
 }
 
 impl Connection {
@@ -34,6 +37,7 @@ impl Connection {
             client: Arc::new(OnceCell::new_with(client)),
             queue: Arc::default(),
             feeders: Arc::default(),
+            waiters: Arc::default(),
         }
     }
 
@@ -73,7 +77,7 @@ impl Connection {
     }
 
     /// Connects before the call, so that running out of time here leaves no doubt about its effect.
-    async fn admin(&self, attempt: Attempt) -> Result<Admin, Error> {
+    pub(super) async fn admin(&self, attempt: Attempt) -> Result<Admin, Error> {
         let client = attempt.prepare(self.queue()).await?.hqueue.lookups().with_patience(attempt.patience);
         attempt.prepare(async { Ok(client.local_address().await?) }).await?;
         Ok(Admin::new(client))
@@ -84,6 +88,27 @@ impl Connection {
             attempt.prepare(self.admin(attempt).await?.call_job_status(&self.spec.name, job_id, Some(SUBSCRIBER))).await
         };
         Retry::new(self.retry_for).run(ask).await.map(JobStatus::from)
+    }
+
+    /// Repeats a call that changes nothing.
+    pub(super) async fn read<M: Method>(&self, args: &M::Args) -> Result<M::Success, Error> {
+        let ask = |attempt: Attempt| async move { attempt.prepare(self.admin(attempt).await?.call::<M>(args)).await };
+        Retry::new(self.retry_for).run(ask).await
+    }
+
+    /// Repeats a call that sets a state, and creates the queue if that is missing.
+    pub(super) async fn set<M: Method>(&self, args: &M::Args) -> Result<M::Success, Error> {
+        let set = |attempt: Attempt| async move {
+            let admin = self.admin(attempt).await?;
+            match attempt.call(admin.call::<M>(args)).await {
+                Err(error) if error.code() == Some(ErrorCode::NotFound) => {
+                    attempt.prepare(self.declare_queue()).await?;
+                    attempt.call(admin.call::<M>(args)).await
+                }
+                result => result,
+            }
+        };
+        Retry::new(self.retry_for).run(set).await
     }
 
     pub(super) async fn cancel_job(&self, job_id: &str) -> Result<bool, Error> {

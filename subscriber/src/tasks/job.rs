@@ -15,6 +15,7 @@ pub struct Job {
     message: Arc<Message>,
     attempt: u32,
     may_have_run: bool,
+    is_last_attempt: bool,
 }
 
 impl Job {
@@ -22,7 +23,8 @@ impl Job {
         let delivery = Delivery::current();
         let attempt = delivery.as_ref().map_or(1, Delivery::attempt);
         let may_have_run = delivery.as_ref().is_none_or(Delivery::may_have_run);
-        Self { task, message: Arc::new(message.clone()), attempt, may_have_run }
+        let is_last_attempt = delivery.as_ref().is_some_and(Delivery::is_last_attempt);
+        Self { task, message: Arc::new(message.clone()), attempt, may_have_run, is_last_attempt }
     }
 
     /// `None` outside a worker: in a test that calls the handler directly, or in a Tokio task that the handler spawns.
@@ -53,6 +55,12 @@ impl Job {
     #[must_use]
     pub const fn attempt(&self) -> u32 {
         self.attempt
+    }
+
+    /// Whether a failure of this run makes the job dead.
+    #[must_use]
+    pub const fn is_last_attempt(&self) -> bool {
+        self.is_last_attempt
     }
 
     /// Whether the job may have run before, even if this is its first attempt. See [`Delivery::may_have_run`].

@@ -34,6 +34,7 @@ impl<A: Serialize> Task<A> {
     /// Like [`job`](Self::job), with options.
     pub fn job_with(&self, argument: &A, options: &JobOptions) -> NewJob {
         let value = self.check().and_then(|()| argument::encode(self.name(), argument, self.numbers));
-        NewJob { task: self.name(), options: options.clone(), value: value.map(Bytes::from) }
+        let options = JobOptions { unique: options.unique.or(self.is_unique.then_some(true)), ..options.clone() };
+        NewJob { task: self.name(), options, value: value.map(Bytes::from) }
     }
 }

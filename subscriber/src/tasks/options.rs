@@ -20,6 +20,8 @@ pub struct JobOptions {
     pub every: Option<Duration>,
     pub headers: Vec<(String, Bytes)>,
     pub idempotency_key: Option<String>,
+    /// `None` means as the task says.
+    pub unique: Option<bool>,
 }
 
 impl JobOptions {
@@ -42,6 +44,15 @@ impl JobOptions {
     #[must_use]
     pub fn idempotency_key(self, key: impl Into<String>) -> Self {
         Self { idempotency_key: Some(key.into()), ..self }
+    }
+
+    /// A unique job is skipped if an equal one has started after it was stored, and succeeded. Equal jobs have the same task, key,
+    /// argument and headers, and never run at the same time. It excludes a name, and replaces the [task's choice](super::Task::unique).
+    ///
+    /// The argument must serialize the same each time. Maps are sorted, but a `HashSet` is not.
+    #[must_use]
+    pub fn unique(self, is_unique: bool) -> Self {
+        Self { unique: Some(is_unique), ..self }
     }
 
     /// Holds the job for up to a year.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hqueue_protocol::key::INVENTED_KEY_PREFIX;
+use hqueue_protocol::unique::{UNIQUE_HEADER, UniqueHash};
 use ring::digest::{SHA256, digest};
 
 use super::{JobOptions, NewJob, argument};
@@ -33,9 +34,18 @@ impl JobPut {
             message.value = sorted.map_err(|error| Error::Invalid(error.to_string()))?.get().to_owned().into();
         }
         message.headers.clone_from(&options.headers);
-        let key = match options.identity() {
-            Some((key, _)) => key.to_owned(),
-            None => options.key.clone().filter(|key| !key.is_empty()).unwrap_or_else(|| invent_key(&options)),
+        let hash = (options.unique == Some(true)).then(|| unique_hash(job.task, &options, &message.value)).transpose()?;
+        // A handler may pass on the headers of its own job.
+        message.headers.retain(|(name, _)| name != UNIQUE_HEADER);
+        if let Some(hash) = hash {
+            message = message.header(UNIQUE_HEADER, hash.to_string());
+        }
+        let given_key = options.key.as_deref().unwrap_or_default();
+        let key = match (options.identity(), hash) {
+            (Some((key, _)), _) => key.to_owned(),
+            (None, Some(hash)) => String::from_utf8_lossy(&hash.key(given_key.as_bytes())).into_owned(),
+            (None, None) if given_key.is_empty() => invent_key(&options),
+            (None, None) => given_key.to_owned(),
         };
         let mut publish = publish_options(&options);
         publish.0.key = Some(key.clone().into());
@@ -54,8 +64,8 @@ impl JobPut {
 
     /// Whether the key selects the partition. A random one does not.
     fn has_fixed_key(&self) -> bool {
-        let JobOptions { key, name, idempotency_key, .. } = &self.options;
-        key.as_ref() == Some(&self.key) || name.is_some() || idempotency_key.is_some()
+        let JobOptions { key, name, idempotency_key, unique, .. } = &self.options;
+        key.as_ref() == Some(&self.key) || name.is_some() || idempotency_key.is_some() || *unique == Some(true)
     }
 
     pub(super) fn byte_len(&self) -> usize {
@@ -82,6 +92,15 @@ impl JobPut {
     pub(super) async fn send(&self, queue: &Queue) -> Result<Published, Error> {
         queue.publish(Target::Key(self.key.clone().into()), std::slice::from_ref(&self.message), &self.publish).await
     }
+}
+
+fn unique_hash(task: &str, options: &JobOptions, value: &[u8]) -> Result<UniqueHash, Error> {
+    if options.name.is_some() || options.is_schedule() {
+        let advice = "if its task is unique by default, set unique(false)";
+        return Err(Error::Invalid(format!("a unique job cannot have a name or a schedule: {advice}")));
+    }
+    let headers = options.headers.iter().map(|(name, value)| (name.as_str(), &**value));
+    Ok(UniqueHash::new(task.as_bytes(), options.key.as_deref().unwrap_or_default().as_bytes(), value, headers))
 }
 
 fn publish_options(options: &JobOptions) -> PublishOptions {

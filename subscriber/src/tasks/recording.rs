@@ -9,9 +9,9 @@ use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::stored::is_tracing_header;
 use parking_lot::Mutex;
 
-use super::JobOptions;
 use super::options::key_of_name;
 use super::put::JobPut;
+use super::{JobCounts, JobOptions, ListedJob};
 use crate::{Error, ErrorCode, IfPending, JobState, JobStatus, MessageId, Published};
 
 /// The calls to the [`Tasks`](super::Tasks) that [`Tasks::recording`](super::Tasks::recording) has returned. No job runs, and a named
@@ -31,6 +31,10 @@ struct Calls {
     states: BTreeMap<String, JobState>,
     /// The ids that belong to schedules, which can be cancelled only by name.
     schedules: BTreeSet<String>,
+    /// The id of each stored job, and its index in `jobs`.
+    stored: Vec<(String, usize)>,
+    /// `None` stands for all tasks.
+    paused: BTreeSet<Option<String>>,
 }
 
 /// What a repeat of an idempotency key must not change.
@@ -73,6 +77,7 @@ impl Calls {
             ..Published::default()
         };
         self.states.insert(receipt.job_id(), if is_delayed { JobState::Scheduled } else { JobState::Queued });
+        self.stored.push((receipt.job_id(), self.jobs.len()));
         self.schedules.extend(options.is_schedule().then(|| receipt.job_id()));
         self.pending.extend(name.map(|name| (name, receipt.clone())));
         self.idempotent.extend(once.map(|once| (once, (Content::of(put), receipt.clone()))));
@@ -140,6 +145,45 @@ impl Recording {
             _ => None,
         };
         JobStatus { job_id: job_id.to_owned(), state, reason, ..JobStatus::default() }
+    }
+
+    pub(super) fn list(&self, state: Option<JobState>, task: Option<&str>, key: Option<&str>) -> Vec<ListedJob> {
+        let stored = self.0.lock().stored.clone();
+        let jobs = self.jobs();
+        let describe = |(job_id, index): (String, usize)| {
+            let RecordedJob { task, arguments, options, .. } = jobs.get(index)?.clone();
+            let arguments = Some(arguments.to_string());
+            Some(ListedJob { status: self.status(&job_id), task, key: options.key, arguments, queued_at_ms: None })
+        };
+        let is_selected = |job: &ListedJob| {
+            state.is_none_or(|state| state == job.status.state)
+                && task.is_none_or(|task| task == job.task)
+                && key.is_none_or(|key| key == job.key.as_deref().unwrap_or_default())
+        };
+        stored.into_iter().filter_map(describe).filter(is_selected).collect()
+    }
+
+    pub(super) fn counts(&self, task: Option<&str>) -> JobCounts {
+        let jobs = self.list(None, task, None);
+        let calls = self.0.lock();
+        let single = jobs.iter().filter(|job| !calls.schedules.contains(&job.status.job_id));
+        let count = |state| single.clone().filter(|job| job.status.state == state).count() as u64;
+        JobCounts {
+            scheduled: task.is_none().then(|| count(JobState::Scheduled)),
+            queued: count(JobState::Queued),
+            is_paused: calls.paused.iter().any(|paused| paused.is_none() || paused.as_deref() == task),
+            ..JobCounts::default()
+        }
+    }
+
+    pub(super) fn set_paused(&self, task: Option<&str>, is_paused: bool) {
+        let paused = &mut self.0.lock().paused;
+        let task = task.map(str::to_owned);
+        if is_paused {
+            paused.insert(task);
+        } else {
+            paused.remove(&task);
+        }
     }
 
     pub(super) fn cancel_job(&self, job_id: &str) -> Result<bool, Error> {

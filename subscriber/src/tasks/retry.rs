@@ -19,13 +19,19 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 pub(super) struct Retry {
     began: Instant,
     limit: Duration,
+    repeats_uncertain: bool,
     /// The error of the first try that may have taken effect.
     pub(super) uncertain: Option<Error>,
 }
 
 impl Retry {
     pub(super) fn new(limit: Duration) -> Self {
-        Self { began: Instant::now(), limit, uncertain: None }
+        Self { began: Instant::now(), limit, repeats_uncertain: true, uncertain: None }
+    }
+
+    /// For a call that must not take effect twice.
+    pub(super) fn until_uncertain(limit: Duration) -> Self {
+        Self { repeats_uncertain: false, ..Self::new(limit) }
     }
 
     pub(super) async fn run<T, F: Future<Output = Result<T, Error>>>(&mut self, call: impl Fn(Attempt) -> F) -> Result<T, Error> {
@@ -35,7 +41,8 @@ impl Retry {
             let began = Instant::now();
             let left = self.limit.saturating_sub(began - self.began);
             // Giving up on a reply is useful only if there is time left for another try.
-            let attempt = Attempt { began, within: left.max(MIN_TRY), patience: (patience * 3 / 2 < left).then_some(patience) };
+            let may_give_up = self.repeats_uncertain && patience * 3 / 2 < left;
+            let attempt = Attempt { began, within: left.max(MIN_TRY), patience: may_give_up.then_some(patience) };
             let error = match call(attempt).await {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
@@ -48,7 +55,8 @@ impl Retry {
             }
             failures = failures.saturating_add(1);
             let pause = BACKOFF.jittered(failures, fastrand::f64());
-            if !is_outage(&error) || self.began.elapsed() + pause >= self.limit {
+            let is_unsafe = self.uncertain.is_some() && !self.repeats_uncertain;
+            if is_unsafe || !is_outage(&error) || self.began.elapsed() + pause >= self.limit {
                 // The last error must not suggest that nothing has changed if an earlier try may have taken effect.
                 return Err(self.uncertain.take().unwrap_or(error));
             }

@@ -23,6 +23,7 @@ pub struct Task<A> {
     name: &'static str,
     pub(super) policy: Policy,
     pub(super) numbers: Numbers,
+    pub(super) is_unique: bool,
     argument: PhantomData<fn(A) -> A>,
 }
 
@@ -30,7 +31,7 @@ impl<A> Task<A> {
     /// The name has 1 to 255 bytes, and is the topic of the task's jobs.
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
-        Self { name, policy: Policy::DEFAULT, numbers: Numbers::Exact, argument: PhantomData }
+        Self { name, policy: Policy::DEFAULT, numbers: Numbers::Exact, is_unique: false, argument: PhantomData }
     }
 
     /// A job becomes a dead letter when it has failed or timed out this often. Replaces the subscriber's `max-attempts`.
@@ -87,6 +88,13 @@ impl<A> Task<A> {
         self
     }
 
+    /// Makes the task's jobs [unique](super::JobOptions::unique), unless their options say otherwise.
+    #[must_use]
+    pub const fn unique(mut self) -> Self {
+        self.is_unique = true;
+        self
+    }
+
     /// Lets JSON change the argument instead of failing the enqueue or the job. NaN and the infinities are then written as `null`, and a
     /// float or a `Value` rounds an integer beyond 64 bits.
     ///
@@ -133,6 +141,11 @@ impl<A> Copy for Task<A> {}
 
 impl<A> fmt::Debug for Task<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Task").field("name", &self.name).field("policy", &self.policy).field("numbers", &self.numbers).finish()
+        f.debug_struct("Task")
+            .field("name", &self.name)
+            .field("policy", &self.policy)
+            .field("numbers", &self.numbers)
+            .field("is_unique", &self.is_unique)
+            .finish()
     }
 }

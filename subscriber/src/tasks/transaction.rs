@@ -117,7 +117,7 @@ fn put_of(job: &NewJob) -> Result<JobPut, Error> {
 
 fn row(put: &JobPut) -> Result<Row, Error> {
     let mut headers = Map::new();
-    for (name, value) in put.options.headers.iter().filter(|(name, _)| name != KEY_HEADER) {
+    for (name, value) in put.message.headers.iter().filter(|(name, _)| name != KEY_HEADER) {
         headers.insert(text("a header's name", name.as_bytes())?, text("a header's value", value)?.into());
     }
     Ok([
