@@ -58,6 +58,8 @@ pub struct Scheduler {
     discovery: Mutex<Option<DropGuard>>,
     /// The result of that search, once it has one.
     discovered: watch::Sender<Option<Result<(), Refusal>>>,
+    /// Signals that a command may have cancelled or released pending puts.
+    commands: watch::Sender<()>,
 }
 
 #[derive(Clone, Debug)]
@@ -104,6 +106,7 @@ impl Scheduler {
             slots: Mutex::default(),
             discovery: Mutex::default(),
             discovered: watch::Sender::new(Some(Ok(()))),
+            commands: watch::Sender::default(),
         }
     }
 
@@ -131,7 +134,7 @@ impl Scheduler {
     }
 
     pub async fn cancel(&self, handle: Handle) -> Result<Cancellation, Refusal> {
-        answer(self.request(handle.partition(), |reply| Request::Cancel(handle, reply))).await
+        self.announce(answer(self.request(handle.partition(), |reply| Request::Cancel(handle, reply))).await)
     }
 
     /// Every later put into this partition has at least this [`Handle::sequence`].
@@ -141,7 +144,7 @@ impl Scheduler {
 
     /// Releases a put before it is due, and returns whether it was pending. The caller holds the partition's ownership guard.
     pub async fn release_now(&self, handle: Handle) -> Result<bool, Refusal> {
-        answer(self.request(handle.partition(), |reply| Request::Release(handle, reply))).await
+        self.announce(answer(self.request(handle.partition(), |reply| Request::Release(handle, reply))).await)
     }
 
     /// Cancels puts in as few writes as possible, and returns the number of messages that were still pending.
@@ -154,12 +157,12 @@ impl Scheduler {
                 cancelled += u64::from(messages);
             }
         }
-        Ok(cancelled)
+        self.announce(Ok(cancelled))
     }
 
     /// Acts on the put that has this name in a partition, which was chosen `among` so many.
     pub async fn visit(&self, partition: i16, name: PutName, action: NameAction, among: i16) -> Result<Found, Refusal> {
-        answer(self.request(partition, |reply| Request::Name { name, action, among, reply })).await
+        self.announce(answer(self.request(partition, |reply| Request::Name { name, action, among, reply })).await)
     }
 
     /// The pending put with this handle, without its messages.
@@ -290,6 +293,11 @@ impl Scheduler {
         tokio::time::timeout(DISCOVERY_TIMEOUT, discovered.wait_for(Option::is_some)).await.is_ok()
     }
 
+    /// Changes after each command that may have cancelled or released pending puts.
+    pub fn watch_commands(&self) -> watch::Receiver<()> {
+        self.commands.subscribe()
+    }
+
     pub fn summary(&self) -> Summary {
         let mut summary = Summary {
             released: self.context.released.load(Relaxed),
@@ -323,6 +331,11 @@ impl Scheduler {
         let mut partitions = self.partitions().await?;
         partitions.retain(|partition| self.is_claimed(*partition));
         self.list(Listed::All, partitions, None, 0).await.map(drop)
+    }
+
+    fn announce<T>(&self, result: T) -> T {
+        self.commands.send_replace(());
+        result
     }
 
     fn is_claimed(&self, partition: i16) -> bool {

@@ -30,7 +30,7 @@ impl SubscriptionAdmin {
         {
             return Ok(());
         }
-        let spec = TSubscriberSpec { name: Some(name.into()), from_consumer: Some(true), ..TSubscriberSpec::default() };
+        let spec = TSubscriberSpec::new(Vec::from(name), None, None, None, None, None, None, true, None);
         match self.add(context, rpc::AddSubscriberArgs { queue_name: queue.wire_name(), spec }).await {
             Err(refusal) if refusal.code == TErrorCode::EXISTS => Ok(()),
             other => other,

@@ -18,7 +18,7 @@ use crate::catalog::Queue;
 use crate::explain::{JobOutcome, Release};
 use crate::peer::Access;
 use crate::refusal::Refusal;
-use crate::subscription::TASK_SUBSCRIBER;
+use crate::subscription::{Subscription, TASK_SUBSCRIBER};
 use crate::time::Moment;
 
 /// Subscribers start within moments of their partition, so a short wait spares most callers an error.
@@ -105,8 +105,14 @@ impl JobStatuses {
         let has_worker = || subscriber.is_some_and(|name| queue.worker(name, partition).is_some());
         self.broker.registry.wait_until(START_WAIT, || has_worker() || queue.has_started_subscribers(partition)).await;
         let explainer = self.messages.explainer();
-        if let Some(name) = subscriber.filter(|name| queue.subscription(name).is_err()) {
-            match self.records.find(queue, name).await? {
+        // The first worker's subscriber appears partition by partition, and its record comes last.
+        let is_new = |name: &str, found: Arc<Subscription>| name == TASK_SUBSCRIBER && !found.is_record_stored() && !has_worker();
+        if let Some(name) = subscriber.filter(|name| queue.subscription(name).map_or(true, |found| is_new(name, found))) {
+            let mut record = self.records.find(queue, name).await?;
+            if name == TASK_SUBSCRIBER && record.as_ref().is_some_and(|record| !record.reads(partition)) {
+                record = self.records.stored(queue, name).await?;
+            }
+            match record {
                 // The first worker creates this subscriber, and gets the earlier jobs. Any other may have been deleted or mistyped.
                 None if name == TASK_SUBSCRIBER => return explainer.outcome_without_subscriber(queue, partition, id).await,
                 None => return Err(Refusal::no_subscriber(queue.name.as_str(), name)),

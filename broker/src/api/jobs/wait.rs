@@ -1,7 +1,7 @@
 //! `awaitJob`: a long poll for the end of one job.
 //!
 //! The owner of the job's partition looks up its state whenever delivery notes something about it. Some changes leave no such note, such as
-//! the cancel of a scheduled job, or a letter that another broker removes. So the state is also looked up now and then.
+//! a letter that another broker removes. So the state is also looked up now and then.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use futures_util::future::OptionFuture;
 use hqueue_protocol::generated::TJobStatus;
 use hqueue_protocol::server::Hurry;
 use hqueue_protocol::{JobId, rpc};
+use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::subscriber_name;
@@ -58,6 +59,7 @@ impl JobWaits {
             let queue = self.broker.registry.find(&args.queue_name).await?;
             let owner = self.broker.router.owner(context.origin, &queue, job.partition(), Access::Write).await?;
             let mut watch = None;
+            let commands = stored_id.is_none().then(|| queue.delayed.watch_commands());
             let status = if let Some(owner) = &owner {
                 let rpc::AwaitJobArgs { queue_name, job_id, .. } = args.clone();
                 owner
@@ -90,7 +92,7 @@ impl JobWaits {
                 match &owner {
                     Some(owner) => self.wait_at(owner, tenant, &args, deadline).await,
                     None => {
-                        pause = next_change(watch.as_mut(), pause).await;
+                        pause = next_change(watch, commands, pause).await;
                         None
                     }
                 }
@@ -117,10 +119,11 @@ impl JobWaits {
     }
 }
 
-/// Waits for a note or for the end of this pause, and returns the next pause.
-async fn next_change(watch: Option<&mut JobWatch>, pause: Duration) -> Duration {
+/// Waits for a note, for a command on delayed jobs or for the end of this pause, and returns the next pause.
+async fn next_change(mut watch: Option<JobWatch>, mut commands: Option<Receiver<()>>, pause: Duration) -> Duration {
     tokio::select! {
-        Some(()) = OptionFuture::from(watch.map(JobWatch::changed)) => SHORTEST_PAUSE,
+        Some(()) = OptionFuture::from(watch.as_mut().map(JobWatch::changed)) => SHORTEST_PAUSE,
+        Some(_) = OptionFuture::from(commands.as_mut().map(Receiver::changed)) => SHORTEST_PAUSE,
         () = sleep(pause) => LONGEST_PAUSE.min(2 * pause),
     }
 }
