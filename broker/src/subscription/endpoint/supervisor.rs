@@ -309,7 +309,9 @@ impl Supervisor<'_> {
                 self.0.batch.exchange.is_cut_off = true;
                 return Err(Outcome::GivenBack);
             } else {
-                return Err(Outcome::Lost(format!("{} did not answer: {}", self.0.endpoint.address, lost.reason)));
+                let fate = if lost.ending == Ending::Closed { "died" } else { "died or became unreachable" };
+                let worker = &self.0.endpoint.address;
+                return Err(Outcome::Lost(format!("the worker {worker} {fate} during the job: {}", lost.reason)));
             }
         }
     }
