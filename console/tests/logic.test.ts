@@ -59,6 +59,8 @@ test("indenting JSON keeps numbers, escapes and duplicate keys", () => {
 test("grants match as on the broker", () => {
   assert.ok(allows(["consume:a.*:mail-?"], "consume", "a.eu.dlq", "mail-1"));
   assert.ok(allows(["consume:a"], "monitor", "a"));
+  assert.ok(allows(["operate:a"], "monitor", "a") && !allows(["operate:a"], "consume", "a"));
+  assert.ok(!allows(["produce:a"], "monitor", "a"));
   assert.ok(!allows(["consume:a:mail-?"], "consume", "a", "billing"));
   assert.ok(!allows(["admin:a.*"], "admin", "ab"));
   assert.ok(!allows(["monitor:*", "produce:*"], "consume", "a"));

@@ -177,8 +177,8 @@ consoleTest(
 
     await ui.open(SUBSCRIBER);
     await ui.signIn(broker.tokens.viewer);
-    await refuses("Pause all tasks", page, "admin:jobs");
-    for (const label of ["Pause", "Retry all", "Cancel all"]) await refuses(label, ui.task("refund"), "admin:jobs");
+    await refuses("Pause all tasks", page, "operate:jobs");
+    for (const label of ["Pause", "Retry all", "Cancel all"]) await refuses(label, ui.task("refund"), "operate:jobs");
     await ui.follow(/^Schedules/);
     await refuses("Cancel", ui.row("welcome"), "produce:jobs");
     await ui.follow("Advanced");
@@ -189,7 +189,7 @@ consoleTest(
     await refuses("Cancel", ui.row(ids.retrying), "consume:jobs:tasks");
     await ui.follow(ids.retrying);
     await ui.seesTitle(ids.retrying);
-    await refuses("Retry", page, "admin:jobs");
+    await refuses("Retry", page, "operate:jobs");
 
     await ui.click("Sign out");
     await ui.open(`${SUBSCRIBER}/jobs?state=scheduled`);

@@ -1,7 +1,7 @@
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 
-export type Action = "monitor" | "produce" | "consume" | "admin";
+export type Action = "monitor" | "produce" | "consume" | "operate" | "admin";
 
 export const Grants = createContext<string[]>([]);
 
@@ -19,7 +19,7 @@ export function allows(grants: string[], action: Action, queue?: string, subscri
     const [granted, queues = "", subscribers = "*"] = grant.split(":");
     const name = queues.endsWith(".dlq") ? queue : queue?.replace(/\.dlq$/, "");
     return (
-      (granted === action || granted === "admin" || (granted === "consume" && action === "monitor")) &&
+      (granted === action || granted === "admin" || (action === "monitor" && granted !== "produce")) &&
       (name === undefined || matches(queues, name)) &&
       (subscriber === undefined || matches(subscribers, subscriber))
     );

@@ -2008,6 +2008,8 @@ export interface components {
             partition?: number | null;
             /** @description The IANA time zone of `cron`. The default is UTC. */
             time_zone?: string | null;
+            /** @description Skip a message if an equal one has started after it was stored, and succeeded. Different messages need a `key`, or a request each. */
+            unique?: boolean | null;
         };
         Published: {
             deliver_at?: string | null;
@@ -2539,6 +2541,11 @@ export interface components {
              * @description The dead letters that are stored now.
              */
             dead_letters: number;
+            /**
+             * Format: int64
+             * @description Unique jobs that were skipped, because an equal one had done their work.
+             */
+            duplicates: number;
             /**
              * Format: int64
              * @description Attempts that failed or timed out.
@@ -3921,6 +3928,8 @@ export interface operations {
                 time_zone?: string;
                 /** @description Repeat the named put at this interval, such as `10m`. */
                 every?: string;
+                /** @description Skip the message if an equal one has started after it was stored, and succeeded. */
+                unique?: boolean;
             };
             header?: {
                 /** @description Percent-encoded */

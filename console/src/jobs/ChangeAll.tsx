@@ -133,7 +133,7 @@ function ChangeAll(props: Props): VNode {
 }
 
 export const ChangeAllButton = (props: Props): VNode => (
-  <GrantButton needs={{ action: "admin", queue: props.owner.queue }} onClick={() => openDialog(<ChangeAll {...props} />)}>
+  <GrantButton needs={{ action: "operate", queue: props.owner.queue }} onClick={() => openDialog(<ChangeAll {...props} />)}>
     {VERB_LABELS[props.verb]} all
   </GrantButton>
 );

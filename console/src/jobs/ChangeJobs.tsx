@@ -2,6 +2,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { send, toError } from "../api/client";
+import { useGrants } from "../api/grants";
 import type { Owner } from "../api/parts";
 import { refresh } from "../api/resource";
 import type { JobChange, JobStatus } from "../api/types";
@@ -68,8 +69,9 @@ function ChangeDialog({ owner, verb, jobs }: Change): VNode {
 function ChangeButton({ owner, verb, jobs: candidates, isSelection }: Change & { isSelection?: boolean }): VNode | null {
   const jobs = changeable(verb, candidates, owner.name);
   const [first] = jobs;
+  const mayOperate = useGrants(owner.queue)("operate");
   if (!first) return null;
-  const action = grantFor(verb, first);
+  const action = mayOperate ? "operate" : grantFor(verb, first);
   const retryNow = (): Promise<void> =>
     change(owner, verb, first.job_id)
       .then(

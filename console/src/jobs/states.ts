@@ -25,6 +25,7 @@ const REASONS: Record<string, string> = {
   letter_gone: "dropped",
   no_letter: "cannot be retried",
   expires: "too late to run",
+  duplicate: "an equal job has run",
   missed: "a newer run is due",
 };
 
@@ -45,6 +46,6 @@ export const changeable = <J extends JobStatus>(verb: Verb, jobs: J[], subscribe
   jobs.filter((job) => applies(verb, job, subscriber));
 
 export function grantFor(verb: Verb, { state }: JobStatus): Action {
-  if (verb === "retry") return "admin";
+  if (verb === "retry") return "operate";
   return state === "scheduled" ? "produce" : "consume";
 }

@@ -134,7 +134,26 @@ function Actions({ queue, subscriber }: Props) {
   const post = (action: string, success: string) => () =>
     report(send("POST", `${subscriberPath(queue, name)}/${action}`), success);
   const seek = may("consume", name) && <button onClick={() => openDialog(<Seek queue={queue} name={name} />)}>Seek</button>;
-  if (!may("admin")) return <>{seek}</>;
+  const pause =
+    may("operate") &&
+    (state === "paused" ? (
+      <button class="primary" onClick={post("unpause", `Unpaused ${name}.`)}>
+        <Icon name="play" />
+        Unpause
+      </button>
+    ) : (
+      <button onClick={post("pause", `Paused ${name}.`)}>
+        <Icon name="pause" />
+        Pause
+      </button>
+    ));
+  if (!may("admin"))
+    return (
+      <>
+        {pause}
+        {seek}
+      </>
+    );
   return (
     <>
       {state === "blocked" && (
@@ -143,17 +162,7 @@ function Actions({ queue, subscriber }: Props) {
           Resume
         </button>
       )}
-      {state === "paused" ? (
-        <button class="primary" onClick={post("unpause", `Unpaused ${name}.`)}>
-          <Icon name="play" />
-          Unpause
-        </button>
-      ) : (
-        <button onClick={post("pause", `Paused ${name}.`)}>
-          <Icon name="pause" />
-          Pause
-        </button>
-      )}
+      {pause}
       {SKIPPABLE.includes(state) && <button onClick={() => openDialog(<Skip queue={queue} name={name} />)}>Skip</button>}
       {seek}
       <button onClick={() => openDialog(<EditSubscriber queue={queue} subscriber={subscriber} />)}>Edit</button>

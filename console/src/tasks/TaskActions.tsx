@@ -19,7 +19,7 @@ export function TaskActions({ owner, task }: { owner: Owner; task: TaskRow }): V
     <div class="row-actions">
       {(!!figures?.dead_letters || (waiting > 0 && !isPaused)) && <ChangeAllButton verb="retry" {...all} />}
       {ready + waiting > 0 && <ChangeAllButton verb="cancel" {...all} />}
-      <GrantButton needs={{ action: "admin", queue: owner.queue }} onClick={toggle}>
+      <GrantButton needs={{ action: "operate", queue: owner.queue }} onClick={toggle}>
         {isPaused ? "Unpause" : "Pause"}
       </GrantButton>
     </div>

@@ -86,7 +86,7 @@ function PauseButton({ owner: { queue, name }, isPaused }: { owner: Owner; isPau
   return (
     <GrantButton
       class={isPaused ? "primary" : undefined}
-      needs={{ action: "admin", queue }}
+      needs={{ action: "operate", queue }}
       onClick={() => report(send("POST", path), `${isPaused ? "Unpaused" : "Paused"} the tasks of ${queue}.`)}
     >
       {isPaused ? "Unpause all tasks" : "Pause all tasks"}

@@ -110,7 +110,7 @@ async fn search(client: &Client, queue_name: Vec<u8>, query: PageQuery, limit: u
     let key = Some(exact_key(query.key, query.key_base64)?).filter(|key| !key.is_empty());
     let args = rpc::SelectDelayedArgs {
         queue_name,
-        selector: TJobSelector::new(query.topic.map(String::into_bytes), key),
+        selector: TJobSelector::new(query.topic.map(String::into_bytes), key, None),
         only_schedules: query.schedules,
         cursor: query.cursor.unwrap_or_default(),
         limit: limit.into(),

@@ -46,6 +46,7 @@ mod tar;
 mod task_history;
 mod test_event;
 mod trace_context;
+mod unique;
 
 use std::sync::Arc;
 

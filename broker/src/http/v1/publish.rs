@@ -20,6 +20,7 @@ use super::extract::{Client, NoQuery, QueuePath, Result, invalid_field};
 use super::invalid_body::{Example, invalid_body, json_text};
 use super::naming::NamingFields;
 use super::trace_context::TraceContext;
+use super::unique::make_unique;
 use crate::http::problem::Problem;
 use crate::refusal::Refusal;
 
@@ -89,6 +90,8 @@ pub(super) struct PublishRequest<'t> {
     pub time_zone: Option<String>,
     /// Repeat the named put at this interval, such as `10m`.
     pub every: Option<String>,
+    /// Skip a message if an equal one has started after it was stored, and succeeded. Different messages need a `key`, or a request each.
+    pub unique: Option<bool>,
 }
 
 impl Example for PublishRequest<'_> {
@@ -112,6 +115,7 @@ enum Field {
     Cron,
     TimeZone,
     Every,
+    Unique,
 }
 
 impl Field {
@@ -128,6 +132,7 @@ impl Field {
             Self::Cron => "cron",
             Self::TimeZone => "time_zone",
             Self::Every => "every",
+            Self::Unique => "unique",
         }
     }
 }
@@ -156,7 +161,10 @@ impl<'t> PublishRequest<'t> {
         if self.messages.partitions.iter().any(|partition| Some(*partition) != self.partition) {
             return Err(Problem::invalid("all messages of a request go to one partition: set `partition` next to `messages`"));
         }
-        Ok((self.partition, self.options(headers)?, self.messages.finish()))
+        let mut options = self.options(headers)?;
+        let messages =
+            if self.unique == Some(true) { make_unique(&self.messages, self.partition, &mut options)? } else { self.messages };
+        Ok((self.partition, options, messages.finish()))
     }
 
     fn options(&self, headers: &HeaderMap) -> Result<PublishOptions> {
@@ -219,6 +227,7 @@ impl<'de> Visitor<'de> for &mut PublishRequest<'_> {
                 Field::Cron => self.cron = map.next_value()?,
                 Field::TimeZone => self.time_zone = map.next_value()?,
                 Field::Every => self.every = map.next_value::<TextOrNumber>()?.0,
+                Field::Unique => self.unique = map.next_value()?,
             }
             seen.push(field);
         }
@@ -242,7 +251,7 @@ impl<'de> Deserialize<'de> for TextOrNumber {
 #[derive(Default)]
 pub(super) struct BatchBuilder<'t> {
     pub trace: TraceContext<'t>,
-    batch: PutBatch,
+    pub batch: PutBatch,
     capacity: usize,
     max_message_bytes: usize,
     /// The partitions that messages name.
@@ -256,6 +265,11 @@ impl BatchBuilder<'_> {
         // Enough for the stored form of values from 100 bytes up.
         let capacity = json_bytes + json_bytes / 7;
         Self { batch: PutBatch::with_capacity(0, capacity), capacity, max_message_bytes, ..Self::default() }
+    }
+
+    /// An empty one for the same messages with further headers. They have their trace context already.
+    pub(super) fn for_copies(&self) -> BatchBuilder<'static> {
+        BatchBuilder::new(self.batch.byte_len(), self.max_message_bytes)
     }
 
     fn push(&mut self, json: NewMessage<'_>) -> Result<(), Refusal> {

@@ -51,6 +51,8 @@ struct RawQuery {
     /// Repeat the named put at this interval, such as `10m`.
     #[serde(default, deserialize_with = "present")]
     every: Option<String>,
+    /// Skip the message if an equal one has started after it was stored, and succeeded.
+    unique: Option<bool>,
 }
 
 /// Store the body as one message
@@ -118,6 +120,7 @@ fn to_put(
     request.cron = query.cron;
     request.time_zone = query.time_zone;
     request.every = query.every;
+    request.unique = query.unique;
     request.finish(headers)
 }
 
