@@ -9,6 +9,7 @@ use hqueue_protocol::generated::{TAttempt, TAttemptQuery};
 use hqueue_protocol::rpc::{ListAttempts, ListAttemptsArgs};
 use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, sanitized};
 
+use super::default_subscriber::or_default;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::cells::bytes;
@@ -24,8 +25,9 @@ use crate::values;
 pub(crate) struct Attempts {
     #[arg(value_parser = values::queue)]
     queue: String,
+    /// The default is the queue's subscriber tasks or celery, or its only one.
     #[arg(value_parser = values::subscriber)]
-    subscriber: String,
+    subscriber: Option<String>,
     /// List only attempts with this outcome.
     ///
     /// Can be repeated or comma-separated. By default, all outcomes are listed.
@@ -70,8 +72,10 @@ impl Attempts {
             self.topic.map(OsString::into_encoded_bytes),
             self.cursor,
         );
-        let args = ListAttemptsArgs { queue_name: self.queue.into(), subscriber: self.subscriber.into(), query };
-        let found = self.connection.open().await?.admin().call::<ListAttempts>(&args).await?;
+        let admin = self.connection.open().await?.admin();
+        let subscriber = or_default(&admin, &self.queue, self.subscriber).await?.into();
+        let args = ListAttemptsArgs { queue_name: self.queue.into(), subscriber, query };
+        let found = admin.call::<ListAttempts>(&args).await?;
         found.warnings.into_iter().flatten().for_each(warn);
         let attempts = found.attempts.unwrap_or_default();
         if self.connection.is_json() {
@@ -83,7 +87,7 @@ impl Attempts {
                 ["TIME", "JOB_ID", ">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "TOPIC", "ERROR"];
             let mut table = Table::new(&titles);
             attempts.iter().for_each(|attempt| table.row(row(attempt.clone())));
-            table.write(&mut io::stdout().lock())?;
+            table.print_list()?;
             if self.trace {
                 attempts.iter().try_for_each(|attempt| write_trace(&mut io::stdout().lock(), attempt))?;
             }

@@ -82,7 +82,7 @@ struct Target {
 struct Grants {
     #[command(flatten)]
     target: Target,
-    /// Allow an action on the matching queues: monitor, produce, consume or admin.
+    /// Allow an action on the matching queues: monitor, produce, consume, operate or admin.
     ///
     /// Whatever is not granted is forbidden. consume:QUEUE-GLOB:NAME-GLOB also limits the subscriber names. Can be repeated or
     /// comma-separated.

@@ -10,10 +10,10 @@ use crate::failure::Failure;
 /// A cancelled job is skipped with the reason `cancelled`, and does not become a dead letter.
 ///
 /// With job ids, it cancels each scheduled, queued, running or retrying job, and prints its status. A running job is interrupted. The
-/// command is safe to repeat, and the exit code is 1 if a job cannot be cancelled, for example because it has succeeded. A scheduled job
-/// needs the produce grant, a due one consume, and a dead one that is being retried admin.
+/// command is safe to repeat, and the exit code is 1 if a job cannot be cancelled, for example because it has succeeded. The operate
+/// grant allows every cancel. For a scheduled job, produce is enough, and for a due one, consume.
 ///
-/// With --task or --key, it counts the matching jobs, asks for confirmation, and needs the admin grant. Running jobs may finish, but are
+/// With --task, --key or --all, it counts the matching jobs, asks for confirmation, and needs operate. Running jobs may finish, but are
 /// not retried. Schedules, and jobs that are enqueued later, are not affected.
 #[derive(Args, Debug)]
 pub(crate) struct Cancel {

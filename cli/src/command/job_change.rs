@@ -3,15 +3,17 @@
 use std::io::Write;
 
 use clap::Args;
-use hqueue::{Admin, JobState, JobStatus};
+use hqueue::{Admin, ErrorCode, JobState, JobStatus};
 use hqueue_json::{ChangedJobs, JobSelector};
 use hqueue_protocol::JobId;
-use hqueue_protocol::generated::{TChangedJobs, TJobChange};
+use hqueue_protocol::generated::{TChangedJobs, TJobChange, TJobSelector};
 use hqueue_protocol::rpc::{
     CancelJob, CancelJobArgs, CancelJobs, CancelJobsArgs, RetryJob, RetryJobArgs, RetryJobs, RetryJobsArgs,
 };
 
+use super::default_subscriber::or_default;
 use super::job::write_status;
+use super::job_ids::{self, JobArgument};
 use super::selector::{SelectorFlags, counted, including_set_aside};
 use crate::confirm::Confirm;
 use crate::connection::Connection;
@@ -70,35 +72,50 @@ pub(super) struct JobChange {
     #[arg(value_parser = values::queue)]
     queue: String,
     /// The ids that an SDK or the HTTP API returned, or that `jobs --state` lists.
-    #[arg(value_name = "JOB_ID", required_unless_present_any = ["topic", "key"], conflicts_with_all = ["topic", "key"])]
-    jobs: Vec<JobId>,
+    ///
+    /// "-" reads ids, or the lines of a list, from standard input. If that input is empty, nothing is changed.
+    #[arg(value_name = "JOB_ID", conflicts_with_all = ["topic", "key", "all"])]
+    jobs: Vec<JobArgument>,
+    /// Select the jobs of every task and key.
+    #[arg(long, conflicts_with_all = ["topic", "key"])]
+    all: bool,
     #[command(flatten)]
     selector: SelectorFlags,
-    /// The subscriber whose jobs are changed, such as a webhook. The default is tasks, or celery if the queue has only that.
+    /// The subscriber whose jobs are changed, such as a webhook. The default is the queue's subscriber tasks or celery, or its only one.
     #[arg(long, value_name = "NAME", value_parser = values::subscriber)]
     subscriber: Option<String>,
-    /// Count the jobs that --task and --key select, and change nothing.
+    /// Count the jobs that --task, --key or --all select, and change nothing.
     #[arg(long, conflicts_with = "jobs")]
     dry_run: bool,
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
     connection: Connection,
+    /// The subscriber that is sent. With an empty name, the broker chooses that of the queue's workers.
+    #[arg(skip)]
+    chosen: String,
 }
 
 impl JobChange {
-    pub(super) async fn run(self, verb: Verb) -> Result<(), Failure> {
+    pub(super) async fn run(mut self, verb: Verb) -> Result<(), Failure> {
+        if self.jobs.is_empty() && !self.all && self.selector.read().selects_all() {
+            let forms = "job ids, - to read them from standard input, --task, --key or --all";
+            return Err(Failure::Usage(format!("say which jobs to {}: give {forms}", verb.infinitive())));
+        }
+        let jobs = job_ids::collect(&self.jobs).await?;
         let admin = self.connection.open().await?.admin();
+        // A producer may cancel its delayed jobs, although it may not list the subscribers.
+        self.chosen = or_default(&admin, &self.queue, self.subscriber.clone()).await.unwrap_or_default();
         if self.jobs.is_empty() {
             return self.change_selected(&admin, verb).await;
         }
         let mut unchanged = Vec::new();
         let mut printed = Ok(());
-        for (index, job) in self.jobs.iter().enumerate() {
+        for (index, job) in jobs.iter().enumerate() {
             let change = self.change_one(&admin, verb, job).await.inspect_err(|_| {
                 unchanged.iter().for_each(warn);
-                if self.jobs.len() > 1 {
-                    let untried = counted((self.jobs.len() - index - 1).try_into().unwrap_or(i64::MAX), true, "later job");
+                if jobs.len() > 1 {
+                    let untried = counted((jobs.len() - index - 1).try_into().unwrap_or(i64::MAX), true, "later job");
                     warn(format_args!("stopped at job {job}, without trying to {} {untried}", verb.infinitive()));
                 }
             })?;
@@ -112,18 +129,19 @@ impl JobChange {
         if unchanged.is_empty() { printed } else { Err(Failure::failed(unchanged.join("; "))) }
     }
 
-    /// With an empty name, the broker chooses the subscriber of the queue's workers.
-    fn subscriber(&self) -> Vec<u8> {
-        self.subscriber.clone().unwrap_or_default().into()
-    }
-
     async fn change_one(&self, admin: &Admin, verb: Verb, job: &JobId) -> Result<TJobChange, Failure> {
-        let queue_name = self.queue.clone().into();
-        let subscriber = self.subscriber();
-        let job_id = job.to_string();
-        Ok(match verb {
-            Verb::Cancel => admin.call::<CancelJob>(&CancelJobArgs { queue_name, job_id, subscriber }).await?,
-            Verb::Retry => admin.call::<RetryJob>(&RetryJobArgs { queue_name, job_id, subscriber }).await?,
+        let call = async |subscriber: &str| {
+            let (queue_name, job_id, subscriber) = (self.queue.clone().into(), job.to_string(), subscriber.into());
+            match verb {
+                Verb::Cancel => admin.call::<CancelJob>(&CancelJobArgs { queue_name, job_id, subscriber }).await,
+                Verb::Retry => admin.call::<RetryJob>(&RetryJobArgs { queue_name, job_id, subscriber }).await,
+            }
+        };
+        let may_be_scheduled = self.subscriber.is_none() && matches!(job, JobId::Delayed { .. });
+        Ok(match call(&self.chosen).await {
+            // Until it is due, a job belongs to no single subscriber.
+            Err(error) if may_be_scheduled && error.code() == Some(ErrorCode::WrongState) => call("").await?,
+            change => change?,
         })
     }
 
@@ -196,8 +214,8 @@ impl JobChange {
 
     async fn request(&self, admin: &Admin, verb: Verb, cursor: String, dry_run: bool) -> Result<TChangedJobs, Failure> {
         let queue_name = self.queue.clone().into();
-        let subscriber = self.subscriber();
-        let selector = (&self.selector.read()).into();
+        let subscriber = self.chosen.clone().into();
+        let selector = TJobSelector { all: self.all.then_some(true), ..(&self.selector.read()).into() };
         let step = match verb {
             Verb::Cancel => {
                 let args = CancelJobsArgs { queue_name, subscriber, selector, cursor, dry_run };

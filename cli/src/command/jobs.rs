@@ -1,6 +1,5 @@
 //! `hqueue jobs`
 
-use std::io;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,6 +9,7 @@ use hqueue_protocol::generated::{TJob, TJobs};
 use hqueue_protocol::rpc::{ListJobs, ListJobsArgs, ListJobsByStateArgs, SelectJobs, SelectJobsArgs};
 use hqueue_protocol::{JobId, duration};
 
+use super::default_subscriber::or_default;
 use super::jobs_by_state::{self, State};
 use super::selector::{SelectorFlags, counted};
 use crate::connection::Connection;
@@ -32,8 +32,9 @@ use crate::values;
 pub(crate) struct Jobs {
     #[arg(value_parser = values::queue)]
     queue: String,
+    /// The default is the queue's subscriber tasks or celery, or its only one.
     #[arg(value_parser = values::subscriber)]
-    subscriber: String,
+    subscriber: Option<String>,
     /// List the jobs that are in this state.
     #[arg(long, value_name = "STATE", value_enum)]
     state: Option<State>,
@@ -56,12 +57,13 @@ pub(crate) struct Jobs {
 impl Jobs {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
+        let subscriber = or_default(&admin, &self.queue, self.subscriber.clone()).await?.into_bytes();
         let selector = self.selector.read();
         let limit = self.limit;
         if let Some(state) = self.state {
-            return self.list_by_state(&admin, state).await;
+            return self.list_by_state(&admin, subscriber, state).await;
         }
-        let jobs = self.fetch(&admin, &selector).await?;
+        let jobs = self.fetch(&admin, subscriber, &selector).await?;
         if self.connection.is_json() {
             return print_json(&hqueue_json::Jobs::from(jobs));
         }
@@ -78,7 +80,7 @@ impl Jobs {
                 ["STATE", "JOB_ID", "TOPIC", "KEY", ">MESSAGES", ">ATTEMPT", "WORKER", ">AGE", "DUE", "ARGUMENTS", "ERROR"];
             let mut table = Table::new(&titles);
             listed.into_iter().for_each(|job| table.row(row(job)));
-            table.write(&mut io::stdout().lock())?;
+            table.print_list()?;
         } else if jobs.matching.is_none() {
             say("nothing is running or waiting for another attempt");
         }
@@ -95,10 +97,10 @@ impl Jobs {
         Ok(())
     }
 
-    async fn list_by_state(self, admin: &Admin, state: State) -> Result<(), Failure> {
+    async fn list_by_state(self, admin: &Admin, subscriber: Vec<u8>, state: State) -> Result<(), Failure> {
         let args = ListJobsByStateArgs {
             queue_name: self.queue.into(),
-            subscriber: self.subscriber.into(),
+            subscriber,
             state: JobState::from(state).to_string(),
             selector: (&self.selector.read()).into(),
             cursor: self.cursor.unwrap_or_default(),
@@ -111,9 +113,8 @@ impl Jobs {
         }
     }
 
-    async fn fetch(&self, admin: &Admin, selector: &JobSelector) -> Result<TJobs, Failure> {
+    async fn fetch(&self, admin: &Admin, subscriber: Vec<u8>, selector: &JobSelector) -> Result<TJobs, Failure> {
         let queue_name = self.queue.clone().into();
-        let subscriber = self.subscriber.clone().into();
         let limit = self.limit;
         if selector.selects_all() {
             return Ok(admin.call::<ListJobs>(&ListJobsArgs { queue_name, subscriber, limit }).await?);

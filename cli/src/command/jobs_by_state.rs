@@ -1,6 +1,5 @@
 //! `hqueue jobs --state`
 
-use std::io;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
@@ -79,7 +78,7 @@ pub(super) async fn print_table(admin: &Admin, mut args: ListJobsByStateArgs) ->
             ["JOB_ID", "TASK", "KEY", "REASON", ">ATTEMPTS", "WORKER", "STARTED", "FINISHED", "DUE", "ARGUMENTS", "ERROR"];
         let mut table = Table::new(&titles);
         jobs.into_iter().for_each(|job| table.row(row(job)));
-        table.write(&mut io::stdout().lock())?;
+        table.print_list()?;
     }
     let state = &args.state;
     match (is_empty, cursor.map(|cursor| flag("cursor", cursor.as_bytes()))) {

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use clap::Args;
 use hqueue::Admin;
 
+use super::default_subscriber::or_default;
 use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -19,8 +20,9 @@ use crate::values;
 pub(crate) struct Pause {
     #[arg(value_parser = values::queue)]
     queue: String,
+    /// The default is the queue's subscriber tasks or celery, or its only one.
     #[arg(value_parser = values::subscriber)]
-    subscriber: String,
+    subscriber: Option<String>,
     /// Pause only this topic or task. Repeat it for several.
     ///
     /// Its messages wait, and so do those that are ordered after them, until `unpause --topic`.
@@ -32,8 +34,9 @@ pub(crate) struct Pause {
 
 impl Pause {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let Self { queue, subscriber, .. } = &self;
+        let queue = &self.queue;
         let admin = self.connection.open().await?.admin();
+        let subscriber = &or_default(&admin, queue, self.subscriber).await?;
         if self.topics.is_empty() {
             admin.pause_subscriber(queue, subscriber).await?;
             done(format_args!("paused subscriber {subscriber} of queue {queue}"));

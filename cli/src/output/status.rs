@@ -112,7 +112,9 @@ pub(crate) fn print_queue_status(queue: &QueueStatus, problems: &Problems) -> Re
         1 => ", including 1 schedule".to_owned(),
         count => format!(", including {count} schedules"),
     };
-    writeln!(out, "queue {}, {}{delayed}{schedules}\n", queue.name, queue.state)?;
+    writeln!(out, "queue {}, {}{delayed}{schedules}", queue.name, queue.state)?;
+    super::tasks::write(&mut out, &queue.subscriptions)?;
+    writeln!(out)?;
     let mut table = Table::new(&[">PARTITION", "OWNER", "STATE", "FIRST ID", "LAST ID", ">MESSAGES", ">BYTES"]);
     let id = |id: Option<MessageId>| id.map_or_else(|| "-".to_owned(), |id| id.to_string());
     for p in &queue.partitions {
@@ -122,12 +124,18 @@ pub(crate) fn print_queue_status(queue: &QueueStatus, problems: &Problems) -> Re
     }
     table.write(&mut out)?;
     writeln!(out)?;
-    Ok(write_subscriptions(&mut out, &queue.subscriptions, problems)?)
+    write_subscriptions(&mut out, &queue.subscriptions, problems)?;
+    write_keys(&mut out, &queue.subscriptions)?;
+    Ok(problems.write(&mut out)?)
 }
 
 /// `list_subscribers`.
 pub(crate) fn print_subscribers(subscribers: &[SubscriptionStatus], problems: &Problems) -> Result<(), Failure> {
-    Ok(write_subscriptions(&mut stdout(), subscribers, problems)?)
+    let mut out = stdout();
+    write_subscriptions(&mut out, subscribers, problems)?;
+    super::tasks::write(&mut out, subscribers)?;
+    write_keys(&mut out, subscribers)?;
+    Ok(problems.write(&mut out)?)
 }
 
 fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionStatus], problems: &Problems) -> io::Result<()> {
@@ -187,9 +195,7 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionStatus
     for status in subscriptions.iter().filter(|status| status.total_skipped > 0) {
         writeln!(out, "skipped for {} by commands or task policies: {}", status.name, status.total_skipped)?;
     }
-    super::tasks::write(out, subscriptions)?;
-    write_keys(out, subscriptions)?;
-    problems.write(out)
+    Ok(())
 }
 
 fn write_keys(out: &mut impl Write, subscriptions: &[SubscriptionStatus]) -> io::Result<()> {

@@ -1,6 +1,6 @@
 //! Columns for people.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 use hqueue_protocol::text::printable;
 
@@ -20,6 +20,15 @@ impl Table {
 
     pub(crate) fn row(&mut self, cells: Vec<String>) {
         self.rows.push(cells.iter().map(|cell| printable(cell).into_owned()).collect());
+    }
+
+    /// Aligns the columns at a terminal, and separates them with tabs for a program such as `cut`.
+    pub(crate) fn print_list(&self) -> io::Result<()> {
+        let mut out = io::stdout().lock();
+        if out.is_terminal() {
+            return self.write(&mut out);
+        }
+        self.rows.iter().try_for_each(|row| writeln!(out, "{}", row.join("\t")))
     }
 
     pub(crate) fn write(&self, out: &mut impl Write) -> io::Result<()> {

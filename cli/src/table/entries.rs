@@ -53,10 +53,10 @@ pub(crate) const ENTRIES: &[Entry] = &[
         destroys: false,
     },
     plain("job", Group::Jobs, Scope::Everywhere, "job q1 0-1700000000000-0"),
-    plain("jobs", Group::Jobs, Scope::Everywhere, "jobs q1 mailer --state dead"),
+    plain("jobs", Group::Jobs, Scope::Everywhere, "jobs q1 --state dead"),
     Entry { destroys: true, ..plain("cancel", Group::Jobs, Scope::Everywhere, "cancel q1 --task newsletter") },
     Entry { destroys: true, ..plain("retry", Group::Jobs, Scope::Everywhere, "retry q1 --task invoice") },
-    plain("attempts", Group::Jobs, Scope::Everywhere, "attempts q1 mailer --outcome failed"),
+    plain("attempts", Group::Jobs, Scope::Everywhere, "attempts q1 --outcome failed"),
     of_subscriber("pause", Group::Jobs, "pause 'q1', 'mailer'", "pause q1 mailer"),
     of_subscriber("unpause", Group::Jobs, "unpause 'q1', 'mailer'", "unpause q1 mailer"),
     Entry {

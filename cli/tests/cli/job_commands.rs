@@ -130,7 +130,7 @@ fn the_table_of_a_state_leads_from_page_to_page() {
     for _ in 0..=jobs.len() {
         let done = broker.try_run(&words(&format!("jobs q tasks --state queued --task news --limit 2{next}")));
         assert!(done.code == 0 && done.out.lines().count() <= 3, "{done:?}");
-        listed.extend(done.out.lines().skip(1).map(|row| words(row)[0].to_owned()));
+        listed.extend(done.out.lines().skip(1).map(|row| row.split('\t').next().unwrap().to_owned()));
         let Some((_, flag)) = done.err.split_once("repeat the command with") else { break };
         next = flag.trim_end().replace('\'', "");
     }
@@ -157,8 +157,8 @@ fn the_shell_has_the_commands() {
 #[test]
 fn wrong_usage_needs_no_broker() {
     for (line, says) in [
-        ("cancel q", "JOB_ID"),
-        ("retry q --yes", "JOB_ID"),
+        ("cancel q", "give job ids, - to read them from standard input, --task, --key or --all"),
+        ("retry q --yes", "give job ids, - to read them from standard input, --task, --key or --all"),
         ("cancel q newsletter", "invalid job id"),
         ("cancel q 0-1700000000000-0 --task mail", "cannot be used"),
         ("retry q 0-1700000000000-0 --dry-run", "cannot be used"),

@@ -5,17 +5,13 @@ use std::str::FromStr;
 
 use hqueue::{DeadLetter, MessageId};
 use hqueue_protocol::JobId;
-use hqueue_protocol::limits::MAX_REQUEST_BYTES;
-use hqueue_protocol::text::trim;
 use serde::Deserialize;
 
+use crate::command::job_ids::read_standard_input;
 use crate::command::message_argument::IdOrJob;
 use crate::failure::Failure;
-use crate::input::{Mode, read_lines};
-use crate::session::Session;
 
-/// A listed dead letter includes its value, in which a control character takes six bytes.
-const MAX_LINE_BYTES: usize = 6 * MAX_REQUEST_BYTES;
+const EXPECTED: &str = "ids such as 1700000000000:12, job ids, or a line that dlq list printed";
 
 /// An id, and its partition if that was given.
 pub(super) type Named = (MessageId, Option<i16>);
@@ -58,7 +54,7 @@ pub(super) async fn collect(arguments: &[IdArgument], partition: Option<i16>) ->
     for argument in arguments {
         match argument {
             IdArgument::Id(id) => named.push((id.clone(), None)),
-            IdArgument::StandardInput => named.extend(read_standard_input().await?),
+            IdArgument::StandardInput => named.extend(read_standard_input(EXPECTED, parse_line).await?),
         }
     }
     let mut wanted = Wanted::default();
@@ -81,22 +77,6 @@ fn agreed_partition(id: MessageId, own: Option<i16>, given: Option<i16>) -> Resu
         }
         _ => Ok(own.or(given)),
     }
-}
-
-async fn read_standard_input() -> Result<Vec<Entry>, Failure> {
-    if Session::current().is_some_and(|session| session.reads_commands()) {
-        return Err(Failure::usage("standard input holds the shell's commands; give the ids as arguments"));
-    }
-    let (mut batches, _reader) = read_lines(std::io::stdin(), Mode::Text, MAX_LINE_BYTES);
-    let (mut named, mut numbers) = (Vec::new(), 1_u64..);
-    while let Some(lines) = batches.recv().await {
-        for (line, number) in lines.map_err(Failure::failed)?.iter().zip(&mut numbers) {
-            let expected = "expected ids such as 1700000000000:12, job ids, or a line that dlq list printed";
-            let invalid = || Failure::failed(format!("line {number}: {expected}: nothing was done"));
-            named.extend(parse_line(trim(&String::from_utf8_lossy(line))).ok_or_else(invalid)?);
-        }
-    }
-    Ok(named)
 }
 
 fn parse_line(line: &str) -> Option<Vec<Entry>> {

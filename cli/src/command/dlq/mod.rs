@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use self::filter::LetterFilter;
 use self::ids::{IdArgument, Named, Wanted};
+use super::default_subscriber::or_default;
 use super::selector::including_set_aside;
 use crate::confirm::{COUNT_TIME, Confirm};
 use crate::connection::Connection;
@@ -46,7 +47,10 @@ pub(crate) struct Dlq {
     action: Action,
     #[arg(value_parser = values::queue)]
     queue: String,
-    #[arg(value_parser = values::subscriber)]
+    /// The default is the queue's subscriber tasks or celery, or its only one.
+    #[arg(id = "subscriber", value_name = "SUBSCRIBER", value_parser = subscriber_or_id)]
+    first: Option<String>,
+    #[arg(skip)]
     subscriber: String,
     /// The ids to redrive or drop, as shown by list, or job ids.
     ///
@@ -56,7 +60,7 @@ pub(crate) struct Dlq {
     /// Look for the ids only in this partition, instead of all.
     ///
     /// This is required if dead letters of several partitions have the same id.
-    #[arg(long, value_name = "N", requires = "ids", value_parser = values::partition, hide_short_help = true)]
+    #[arg(long, value_name = "N", value_parser = values::partition, hide_short_help = true)]
     partition: Option<i16>,
     #[command(flatten)]
     filter: LetterFilter,
@@ -84,8 +88,10 @@ enum Action {
 }
 
 impl Dlq {
-    pub(crate) async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
+        self.choose_subscriber().await?;
         match self.action {
+            _ if self.ids.is_empty() && self.partition.is_some() => Err(Failure::usage("--partition applies only to ids")),
             Action::List if !self.ids.is_empty() => {
                 Err(Failure::Usage("list shows all dead letters and takes no ids".to_owned()))
             }
@@ -95,6 +101,26 @@ impl Dlq {
             Action::Redrive => self.redrive().await,
             Action::Drop => self.drop().await,
         }
+    }
+
+    /// The argument after the queue is an id if it has that form, unless a subscriber has it as its name.
+    async fn choose_subscriber(&mut self) -> Result<(), Failure> {
+        let id = self.first.as_deref().filter(|_| self.action != Action::List && !self.filter.is_given());
+        let id = id.and_then(|text| text.parse::<IdArgument>().ok());
+        if let Some(name) = self.first.take_if(|_| id.is_none()) {
+            self.subscriber = name;
+            return Ok(());
+        }
+        let admin = self.connection.open().await?.admin();
+        if let Some(name) = self.first.take_if(|text| values::subscriber(text).is_ok())
+            && admin.subscriber_status(&self.queue, &name).await?.is_some()
+        {
+            self.subscriber = name;
+            return Ok(());
+        }
+        self.ids.splice(..0, id);
+        self.subscriber = or_default(&admin, &self.queue, None).await?;
+        Ok(())
     }
 
     async fn list(self) -> Result<(), Failure> {
@@ -289,6 +315,10 @@ impl Dlq {
         }
         Ok(found)
     }
+}
+
+fn subscriber_or_id(text: &str) -> Result<String, String> {
+    if text.parse::<IdArgument>().is_ok() { Ok(text.to_owned()) } else { values::subscriber(text) }
 }
 
 /// The ids of each call. The broker reads an empty list as all, so an empty selection makes no call.

@@ -4,6 +4,7 @@ mod arguments;
 mod lines;
 mod naming;
 mod publish;
+mod unique;
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::lines::{LineCheck, check_values};
 use self::publish::PublishFlags;
+use self::unique::make_unique;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
@@ -120,10 +122,12 @@ impl Put {
         if let Some(publisher) = self.publish.publisher(&queue, &target, &blank, style) {
             return publisher.run(source, self.whole, mode).await;
         }
+        let is_unique = self.publish.unique;
         let default = if matches!(source, Source::Given(_)) { Duration::ZERO } else { Producer::DEFAULT_RETRY_FOR };
         let retry_for = self.retry_for.unwrap_or(default);
         if let Source::Given(values) = &source
             && values.len() > 1
+            && !is_unique
         {
             if retry_for.is_zero() {
                 return put_together(&queue, target, &blank, values, style).await;
@@ -139,7 +143,7 @@ impl Put {
             Source::Given(_) => ProgressBar::hidden(),
         };
         let failed = CancellationToken::new();
-        let feeder = Feeder { producer: &producer, target, blank, sender, failed: failed.clone() };
+        let feeder = Feeder { producer: &producer, target, blank, is_unique, sender, failed: failed.clone() };
         let printer = Printer { producer: producer.clone(), style, bar: bar.clone(), failed };
         let (fed, printed) = tokio::join!(feeder.feed(source, self.whole, mode), printer.print(receiver));
         bar.finish_and_clear();
@@ -250,6 +254,7 @@ struct Feeder<'a> {
     producer: &'a Producer,
     target: Target,
     blank: NewMessage,
+    is_unique: bool,
     sender: mpsc::Sender<PendingPut>,
     /// Something could not be put: no more of it.
     failed: CancellationToken,
@@ -282,7 +287,8 @@ impl Feeder<'_> {
 
     async fn put(&self, value: Bytes) -> Result<(), Failure> {
         let message = NewMessage { value, ..self.blank.clone() };
-        let pending = self.producer.enqueue(self.target.clone(), message).await?;
+        let (target, message) = if self.is_unique { make_unique(&self.target, message) } else { (self.target.clone(), message) };
+        let pending = self.producer.enqueue(target, message).await?;
         // The printer takes everything until this end is gone.
         let _ = self.sender.send(pending).await;
         Ok(())

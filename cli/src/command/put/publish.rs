@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::lines::LineCheck;
 use super::naming::NamingFlags;
+use super::unique::make_unique;
 use super::{Source, read_whole};
 use crate::confirm::done;
 use crate::connection::Format;
@@ -33,7 +34,7 @@ pub(super) struct PublishFlags {
     ///
     /// A repeat within the queue's --dedup-window stores nothing and prints the first result. All values form one put of up to 16
     /// MiB. Without a key, a repeated command stores its messages again.
-    #[arg(long, value_name = "K", value_parser = idempotency_key)]
+    #[arg(long, value_name = "K", value_parser = idempotency_key, hide_short_help = true)]
     idempotency_key: Option<String>,
     /// Deliver the messages after this long, such as 30m, instead of at once.
     ///
@@ -45,6 +46,12 @@ pub(super) struct PublishFlags {
     /// The broker's clock decides. Otherwise it works like --delay.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "delay", hide_short_help = true)]
     deliver_at: Option<SystemTime>,
+    /// Skip a job if an equal one has started after it was stored, and succeeded.
+    ///
+    /// Equal jobs have the same topic, key, value and headers, and never run at the same time. Each put is stored and gets an id. It
+    /// needs a subscriber with --ordering key, such as tasks.
+    #[arg(long, conflicts_with_all = ["partition", "name"])]
+    pub(super) unique: bool,
     #[command(flatten)]
     pub(super) naming: NamingFlags,
 }
@@ -72,6 +79,7 @@ impl PublishFlags {
             options,
             is_single: self.idempotency_key.is_some() || self.naming.is_named(),
             is_named: self.naming.is_named(),
+            unique_target: self.unique.then(|| target.clone()),
             keeps_partition: false,
             is_json: style.format == Format::Json,
             has_job_ids: style.has_job_ids,
@@ -105,6 +113,8 @@ pub(super) struct Publisher {
     /// All messages go in one request.
     is_single: bool,
     is_named: bool,
+    /// With --unique, the target that was asked for. `target` is then that of the messages in `batch`.
+    unique_target: Option<Target>,
     /// Later requests go to the partition of the first.
     keeps_partition: bool,
     is_json: bool,
@@ -116,7 +126,7 @@ pub(super) struct Publisher {
 
 impl Publisher {
     pub(super) async fn run(mut self, source: Source, whole: bool, mode: Mode) -> Result<(), Failure> {
-        self.keeps_partition = self.target == Target::Any && matches!(source, Source::Given(_));
+        self.keeps_partition = self.target == Target::Any && self.unique_target.is_none() && matches!(source, Source::Given(_));
         let result = self.feed(source, whole, mode).await;
         if result.is_err() && self.stored > 0 {
             say(format_args!("hqueue: the first {} messages were put", self.stored));
@@ -164,6 +174,12 @@ impl Publisher {
             if !self.is_single && self.bytes + bytes > BATCH_BYTES {
                 self.send().await?;
             }
+            let mut message = NewMessage { value, ..self.blank.clone() };
+            if let Some(asked) = &self.unique_target {
+                let target;
+                (target, message) = make_unique(asked, message);
+                self.change_target(target).await?;
+            }
             self.bytes += bytes;
             if self.is_single && self.bytes > MAX_REQUEST_BYTES {
                 let flag = if self.is_named { "--name" } else { "--idempotency-key" };
@@ -171,8 +187,21 @@ impl Publisher {
                     "{flag} covers one put of at most {MAX_REQUEST_BYTES} bytes; split the input. Nothing was put"
                 )));
             }
-            self.batch.push(NewMessage { value, ..self.blank.clone() });
+            self.batch.push(message);
         }
+        Ok(())
+    }
+
+    async fn change_target(&mut self, target: Target) -> Result<(), Failure> {
+        if target != self.target && !self.batch.is_empty() {
+            if self.is_single {
+                return Err(Failure::usage(
+                    "with --unique and --idempotency-key, different values need a --key. Nothing was put",
+                ));
+            }
+            self.send().await?;
+        }
+        self.target = target;
         Ok(())
     }
 
