@@ -118,6 +118,8 @@ mod upkeep;
 pub use call::{CallId, Capacity, Failure, Reply, Request, RetryAfter, Suspicion};
 pub use call_table::CallTable;
 pub use choose::adoption::Unadopted;
+#[cfg(any(test, feature = "checks"))]
+pub use choose::{COVERS_LATER_JOBS, KEEPS_COVERS};
 pub use chunk::{Chunk, Missing, Position};
 pub use ending::{Ending, How, IdRanges, LogStart, Loss, UnreadLoss};
 pub use endpoints::EndpointIds;

@@ -21,3 +21,5 @@ pub use room::Room;
 pub use selector::{Leader, Selector};
 pub use step::{Plan, Step};
 pub use unique::Covers;
+#[cfg(any(test, feature = "checks"))]
+pub use unique::{COVERS_LATER_JOBS, KEEPS_COVERS};

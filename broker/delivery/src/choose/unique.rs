@@ -73,6 +73,10 @@ impl Covers {
     /// Follows the start of any call, including one of dead letters.
     pub fn on_call(&mut self, call: &OpenCall, request: &Request, rules: &Rules, max_bytes: usize) {
         for (id, _) in &call.lanes {
+            #[cfg(any(test, feature = "checks"))]
+            if KEEPS_COVERS.get() {
+                break;
+            }
             self.recent.remove(id);
             self.older.remove(id);
         }
@@ -94,6 +98,8 @@ impl Covers {
 
     /// The first `count` jobs of the call have succeeded. The partition ended at `stored_to` before they were sent.
     pub fn on_success(&mut self, call: &OpenCall, count: u32, stored_to: Ordinal) {
+        #[cfg(any(test, feature = "checks"))]
+        let stored_to = if COVERS_LATER_JOBS.get() { Ordinal::MAX } else { stored_to };
         let limit = call.id_after(count).unwrap_or(Ordinal::MAX);
         for (id, to) in &call.lanes {
             let has_succeeded = |latest: &&mut LatestRun| latest.call == call.id && latest.job < limit.min(*to);
@@ -123,4 +129,12 @@ const fn is_ordered(lane: &Lane) -> bool {
 
 fn messages_of(slice: &StoredSlice, run: Run) -> impl Iterator<Item = StoredMessage<'_>> {
     slice.messages().flatten().skip_while(move |message| ordinal(message.id) < run.first).take(run.count as usize)
+}
+
+#[cfg(any(test, feature = "checks"))]
+thread_local! {
+    /// A planted fault: a success also covers the jobs that have arrived during its run.
+    pub static COVERS_LATER_JOBS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+    /// A planted fault: another job of the lane does not end a cover.
+    pub static KEEPS_COVERS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }

@@ -1,7 +1,7 @@
 //! Jobs are cancelled and retried at random, among crashes, moves, seeks and expiry.
 //!
 //! Each job keeps a list of what has happened to it, which `rules` judges at the end. `cases`, `endings` and `progress` have scenarios
-//! without random commands.
+//! without random commands. `unique` has its own jobs and rules, among the same faults.
 
 mod cases;
 mod endings;
@@ -12,6 +12,7 @@ mod progress;
 mod rules;
 mod scene;
 mod troubles;
+mod unique;
 
 use std::time::Duration;
 
