@@ -11,6 +11,7 @@ const PRINCIPALS: &[(&str, &str)] = &[
     ("outsider", "admin:payroll"),
     ("monitor", "monitor:orders"),
     ("operator", "monitor:*"),
+    ("support", "operate:orders"),
     ("producer", "produce:orders"),
     ("consumer", "consume:ord*"),
     ("mailer", "consume:orders:mail*"),
@@ -21,7 +22,7 @@ const PRINCIPALS: &[(&str, &str)] = &[
 
 /// The principals that may call each group of methods.
 const RULES: &[(&str, &str)] = &[
-    ("monitor operator consumer mailer billing owner root", "getDefinition getBriefDefinition"),
+    ("monitor operator support consumer mailer billing owner root", "getDefinition getBriefDefinition"),
     ("owner root", "applyDefinition"),
     // The queue is missing, so this would create it.
     ("owner root", "declareQueue"),
@@ -29,20 +30,20 @@ const RULES: &[(&str, &str)] = &[
     ("consumer mailer billing owner root", "findNamed"),
     ("producer consumer mailer billing owner root", "compareSchedule"),
     ("root", "forgetOutboxes"),
-    ("outsider monitor operator producer consumer mailer billing owner root", "reorderReplies openChannels"),
+    ("outsider monitor operator support producer consumer mailer billing owner root", "reorderReplies openChannels"),
     (
-        "outsider monitor operator producer consumer mailer billing owner root",
+        "outsider monitor operator support producer consumer mailer billing owner root",
         "ping listQueues clusterStatus renew unsubscribe messageScannerGet messageScannerGetList messageScannerReport messageScannerClose",
     ),
     (
-        "monitor operator producer consumer mailer billing owner root",
-        "identify describeQueue getQueueLocations getDataLocations listDelayed listSchedules getJobStatus selectDelayed",
+        "monitor operator support producer consumer mailer billing owner root",
+        "identify describeQueue getQueueLocations getDataLocations listDelayed listSchedules getJobStatus awaitJob selectDelayed",
     ),
     (
-        "monitor operator consumer mailer billing owner root",
+        "monitor operator support consumer mailer billing owner root",
         "queueStatus listSubscribers explainMessage previewSeek listAttempts listJobs explainDelayed",
     ),
-    ("monitor operator consumer mailer billing owner root", "subscriberStatus selectJobs listJobsByState"),
+    ("monitor operator support consumer mailer billing owner root", "subscriberStatus selectJobs listJobsByState countJobs"),
     ("consumer mailer billing owner root", "messageScannerOpenFiltered"),
     (
         "consumer mailer owner root",
@@ -57,17 +58,14 @@ const RULES: &[(&str, &str)] = &[
     ("consumer mailer billing owner root", "messageScannerOpen"),
     ("consumer mailer owner root", "fetch commit commitFetched subscribe prepareSubscriber attach addSubscriber seekSubscriber"),
     ("owner root", "createQueue alterQueue enableQueue disableQueue truncateQueue dropQueue redriveDeadLetters dropDeadLetters"),
-    (
-        "owner root",
-        "setSubscriber updateSubscriber pauseSubscriber resumeSubscriber deleteSubscriber skipMessage continueRedrive",
-    ),
+    ("owner root", "setSubscriber updateSubscriber resumeSubscriber deleteSubscriber skipMessage continueRedrive"),
     ("root", "movePartition switchBalancer decommissionBroker openBackup openPartialBackup readBackup closeBackup"),
-    ("owner root", "locateDeadLetters resendMessage skipKey unpauseSubscriber endWaits resumeKey changeSubscriber"),
+    ("owner root", "locateDeadLetters resendMessage skipKey endWaits resumeKey changeSubscriber"),
     ("consumer mailer owner root", "moveSubscriber"),
     ("owner root", "forceDeleteSubscriber"),
-    ("owner root", "pauseTopics unpauseTopics interruptMessage interruptKey resumeMessage skipJobs resumeJobs"),
-    ("producer consumer mailer owner root", "cancelJob"),
-    ("owner root", "retryJob cancelJobs retryJobs"),
+    ("owner root", "interruptMessage interruptKey resumeMessage skipJobs resumeJobs"),
+    ("support producer consumer mailer owner root", "cancelJob"),
+    ("support owner root", "retryJob cancelJobs retryJobs pauseSubscriber unpauseSubscriber pauseTopics unpauseTopics"),
     ("", "addDeadLetter addDeadLetters findDeadLetters offerLetters"),
 ];
 
@@ -104,7 +102,7 @@ fn encode_parameter(parameter: &str) -> Vec<u8> {
     let messages = |id| [vec![15, 0, id, 12, 0, 0, 0, 1], message(), vec![0]].concat();
     let structure = |fields| [vec![12, 0, id], fields, vec![0]].concat();
     match kind {
-        "Text" | "string" => text(id, if name == "queueName" { "orders" } else { "mailer" }),
+        "Text" | "string" | "binary" => text(id, if name == "queueName" { "orders" } else { "mailer" }),
         "bool" => vec![2, 0, id, 1],
         "i16" => vec![6, 0, id, 0, 0],
         "i32" | "ScannerID" => vec![8, 0, id, 0, 0, 0, 1],

@@ -38,8 +38,9 @@ fn mixed_batches_are_counted_by_task_and_letters_survive_a_restart() {
     assert_eq!(metrics.sum("hqueue_task_dead_jobs_total", &["topic=\"bad\""]), 3.0);
     assert_eq!(metrics.sum("hqueue_worker_slots", &[]), 2.0);
     let table = broker.run(&["status", "q"]).text().split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(table.starts_with("queue q, enabled tasks of subscriber tasks"), "{table}");
     assert!(
-        table.contains("LAST ERROR bad 0 0 0 0.0 s 0 0 3 3 3 3") && table.contains("host-1 2 0 - a, b, bad and 1 more"),
+        table.contains("LAST ERROR bad 0 0 0 0.0 s 0 0 0 3 3 3 3") && table.contains("host-1 2 0 - a, b, bad and 1 more"),
         "{table}"
     );
 

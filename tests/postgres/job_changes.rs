@@ -1,5 +1,6 @@
 //! Cancelling, retrying and listing jobs through any broker.
 
+use hqueue_protocol::generated::{THQueueServiceSyncClient, TJobCounts};
 use hqueue_tests::cluster::SHORT;
 use hqueue_tests::job_changes::{Hook, PendingChanges, enqueue, reach, wait_for_letters};
 use hqueue_tests::postgres::Postgres;
@@ -19,6 +20,32 @@ fn changes_through_another_broker_survive_the_owner() {
     brokers[owner].kill();
     changes.check_pending(&brokers[1 - owner]);
     changes.finish(&brokers[1 - owner]);
+}
+
+#[test]
+fn every_broker_counts_and_awaits_the_jobs_of_all_partitions() {
+    let url = Postgres::shared_url();
+    let brokers = start([&url, &url], "30s");
+    brokers[0].create("q", 2);
+    wait_until_even(&brokers, "q");
+    let hook = Hook::subscribe(&brokers[0]);
+    let jobs = ["running-1", "running-2", "dead", "scheduled"].map(|value| enqueue(&brokers[0], "mail", value));
+    assert_ne!(jobs[0].split('-').next(), jobs[1].split('-').next());
+    for broker in &brokers {
+        let count = || broker.gateway().count_jobs("q".into(), Vec::new(), Vec::new()).ok();
+        let is_right = |counts: TJobCounts| [counts.scheduled, counts.running, counts.dead] == [1, 2, 1].map(Some);
+        wait("the jobs are counted", PATIENCE, || count().is_some_and(is_right));
+    }
+    let await_job = |broker: &Broker, job: &String, wait_ms| {
+        broker.gateway().await_job("q".into(), job.clone(), Vec::new(), wait_ms).unwrap().state.unwrap()
+    };
+    std::thread::scope(|scope| {
+        let pairs = brokers.iter().flat_map(|broker| jobs[..2].iter().map(move |job| (broker, job)));
+        let waits: Vec<_> = pairs.clone().map(|(broker, job)| scope.spawn(move || await_job(broker, job, 20_000))).collect();
+        pairs.for_each(|(broker, job)| assert_eq!(await_job(broker, job, 50), "running"));
+        hook.repair();
+        waits.into_iter().for_each(|wait| assert_eq!(wait.join().unwrap(), "succeeded"));
+    });
 }
 
 #[test]

@@ -285,6 +285,15 @@ fn the_stored_format_stays_the_same() {
 }
 
 #[test]
+fn the_stored_form_of_duplicates_stays_the_same() {
+    let mut noted = samples().remove(0);
+    noted.entry.what = What::Skipped { by: Mover::Task(Stale::Duplicate), ids: [id(2)..=id(2)].into_iter().collect() };
+    let stored = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat/fixtures/v9/duplicates.row")).unwrap();
+    assert_eq!(rows_of(std::slice::from_ref(&noted), 1)[0].value, stored);
+    assert_eq!(format!("{:?}", decode(&stored, None).unwrap()), format!("{:?}", [noted.entry]));
+}
+
+#[test]
 fn stack_traces_follow_the_row_and_are_stored_once() {
     let mut noted = samples();
     let plain = rows_of(&noted, 1).remove(0).value;
