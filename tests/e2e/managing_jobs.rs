@@ -151,3 +151,14 @@ fn operate_changes_jobs_and_shows_their_keys_but_not_their_arguments() {
     run("support", "scan q").refused(1, &["permission denied"]);
     run("support", "delete_subscriber q tasks --yes").refused(1, &["permission denied"]);
 }
+
+#[test]
+fn a_subscriber_can_follow_the_dead_letters_before_the_first_one() {
+    let (broker, _hook) = start();
+    let follower = Receiver::start(|_, _| status("204"));
+    broker.subscribe("q.dlq", "rows", &follower.url(), &[]);
+    enqueue(&broker, "mail", "dead");
+    follower.wait_for(1);
+    assert_eq!(follower.bodies(), ["dead"]);
+    run(&broker, "add_subscriber missing.dlq rows").refused(1, &["missing"]);
+}

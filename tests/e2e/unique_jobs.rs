@@ -83,7 +83,7 @@ fn a_dead_job_covers_nothing_and_retries_and_replays_are_never_skipped() {
     run(&broker, "retry q --all --yes").text();
     hook.receiver.wait_for(6);
     broker.wait_for_no_lag("q", "tasks");
-    run(&broker, "seek q tasks earliest --yes").text();
+    run(&broker, "seek q tasks earliest").text();
     hook.receiver.wait_for(9);
 }
 

@@ -167,6 +167,7 @@ impl Api {
             router: Arc::clone(router),
         };
         let attach = AttachContext {
+            dead_letters: broker().dead_letters.clone(),
             address: identity.address.clone(),
             metadata: metadata.clone(),
             registry: Arc::clone(registry),

@@ -39,7 +39,7 @@ use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{MetadataStore, QueueState, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TFetch, TKeptLetter, TMessage};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::names::SubscriberName;
+use hqueue_protocol::names::{QueueName, SubscriberName};
 use hqueue_protocol::rpc::{AddDeadLetters, AddDeadLettersArgs, Fetch, FetchArgs, FindDeadLetters, FindDeadLettersArgs};
 pub use offers::offer_local;
 pub use redrive::Redrives;
@@ -198,6 +198,14 @@ impl DeadLetters {
             Location::Absent => Ok(()),
             Location::Local(letters) => store::remove_accepted(&letters, &accepted).await,
             Location::Remote(owner) => ask(&owner.in_order(), accepted).await,
+        }
+    }
+
+    /// Finds a queue for a new subscriber. One that follows dead letters may come before the first of them.
+    pub async fn find_to_subscribe(&self, name: &[u8]) -> Result<Arc<Queue>, Refusal> {
+        match QueueName::from_bytes(name).ok().as_ref().and_then(QueueName::dead_letter_of) {
+            Some(parent) => self.find_or_create(parent.as_str()).await,
+            None => self.registry.find(name).await,
         }
     }
 

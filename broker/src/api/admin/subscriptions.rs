@@ -67,7 +67,7 @@ impl SubscriptionAdmin {
         args: rpc::AddSubscriberArgs,
         paused: bool,
     ) -> Result<(), Refusal> {
-        let (queue, spec) = (self.broker.registry.find(&args.queue_name).await?, args.spec);
+        let (queue, spec) = (self.broker.dead_letters.find_to_subscribe(&args.queue_name).await?, args.spec);
         let name = check_name(&spec.name.unwrap_or_default())?;
         let from = spec.start_position.as_deref().map(parse_position).transpose()?;
         let defaults =

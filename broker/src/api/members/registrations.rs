@@ -91,7 +91,8 @@ impl Registrations {
 
     /// Returns `None` if a command has got in between.
     async fn try_subscribe(&self, context: RequestContext, args: rpc::SubscribeArgs) -> Result<Option<TRegistered>, Refusal> {
-        let (queue, request, id) = (self.broker.registry.find(&args.queue_name).await?, args.registration, fastrand::i64(1..));
+        let queue = self.broker.dead_letters.find_to_subscribe(&args.queue_name).await?;
+        let (request, id) = (args.registration, fastrand::i64(1..));
         let endpoint = EndpointRecord::from_registration(&request, id, None).map_err(Refusal::invalid)?;
         let mut wanted = Wanted::parse(&queue, request)?;
         let name = wanted.name.clone();

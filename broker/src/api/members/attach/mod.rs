@@ -25,6 +25,7 @@ use crate::api::access::{Caller, RequestContext};
 use crate::api::subscribers::subscriber_records::being_changed;
 use crate::catalog::QueueRegistry;
 use crate::cluster::Lease;
+use crate::dead_letters::DeadLetters;
 use crate::memory::{DeliveryBudget, Reservation};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
@@ -42,6 +43,7 @@ pub struct AttachContext {
     pub address: String,
     pub metadata: MetadataStore,
     pub registry: Arc<QueueRegistry>,
+    pub dead_letters: DeadLetters,
     pub placement: Placement,
     pub consumers: Arc<AttachedConsumers>,
     pub deliveries: Arc<DeliveryBudget>,
@@ -93,10 +95,10 @@ impl Attachments {
         hurry: &Hurry,
         mut args: rpc::AttachArgs,
     ) -> Result<Option<TAttached>, Refusal> {
-        let AttachContext { metadata, registry, scope, .. } = &*self.context;
+        let AttachContext { metadata, dead_letters, scope, .. } = &*self.context;
         let lease = Lease::new(&**metadata.coordinator());
         let metadata_session = lease.session().ok_or_else(|| Refusal::no_session(lease.cut_off()))?;
-        let (queue, id) = (registry.find(&args.queue_name).await?, fastrand::i64(1..));
+        let (queue, id) = (dead_letters.find_to_subscribe(&args.queue_name).await?, fastrand::i64(1..));
         let tenant = caller.tenant(&args.queue_name);
         let named_jobs = self.enrollment.retained.named_jobs(tenant);
         let grant = slots::grant(&mut args.registration, Worker::slots_within(&self.context.deliveries))?;
