@@ -77,7 +77,9 @@ export class Outgoing {
     const encoded = encodeNaming(options);
     this.naming = encoded && { slot: slotOf(options.name ?? "", options.key), encoded };
     this.way = wayOf(this);
-    const key = keyOf(options.key, options.name ?? "");
+    const given = keyOf(options.key, options.name ?? "");
+    // A handler may pass on the invented key of its own job, which would not keep equal jobs apart.
+    const key = options.unique && textOf(given).startsWith(INVENTED_KEY_PREFIX) ? "" : given;
     const headers = withHeader(options.headers, DATES_HEADER, dates);
     const hash = options.unique ? uniqueHash(task, key, json, headers) : undefined;
     this.headers = withHeader(headers, UNIQUE_HEADER, hash);
