@@ -72,6 +72,12 @@ impl fmt::Display for UniqueHash {
     }
 }
 
+/// Whether this key is a job's hash, against which anybody can test a guess of the arguments.
+#[must_use]
+pub fn is_hash(key: &[u8]) -> bool {
+    key.starts_with(KEY_PREFIX.as_bytes())
+}
+
 /// A handler may pass on the invented key of its own job.
 fn real_key(key: &[u8]) -> Option<&[u8]> {
     Some(key).filter(|key| !key.is_empty() && !is_invented(key))

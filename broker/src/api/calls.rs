@@ -38,14 +38,17 @@ macro_rules! client_calls {
             ListSchedules(a: ListSchedulesArgs) -> named_puts.list_schedules [routed, filtered] => AnyGrant(&a.queue_name);
             // A search by key reveals keys, so it needs a grant that shows them.
             SelectDelayed(a: SelectDelayedArgs) -> delayed_jobs.list [filtered]
-                => if a.selector.key.is_some() { DelayedKeys(&a.queue_name) } else { AnyGrant(&a.queue_name) };
+                => if a.selector.key.is_some() { DelayedKeys(&a.queue_name) } else { AnyGrant(&a.queue_name) }
+                    .or_for_hash(a.selector.key.as_deref(), Consume, &a.queue_name);
             SelectJobs(a: SelectJobsArgs) -> jobs.select [filtered]
-                => if a.selector.key.is_some() { JobKeys(&a.queue_name) } else { Queue(Monitor, &a.queue_name) };
+                => if a.selector.key.is_some() { JobKeys(&a.queue_name) } else { Queue(Monitor, &a.queue_name) }
+                    .or_for_hash(a.selector.key.as_deref(), Consume, &a.queue_name);
             GetJobStatus(a: GetJobStatusArgs) -> job_statuses.get [routed, filtered] => AnyGrant(&a.queue_name);
             AwaitJob(a: AwaitJobArgs) [filtered] => AnyGrant(&a.queue_name);
             CountJobs(a: CountJobsArgs) -> job_counts.count => Queue(Monitor, &a.queue_name);
             ListJobsByState(a: ListJobsByStateArgs) -> job_list.page [filtered]
-                => if a.selector.key.is_some() { JobKeys(&a.queue_name) } else { Queue(Monitor, &a.queue_name) };
+                => if a.selector.key.is_some() { JobKeys(&a.queue_name) } else { Queue(Monitor, &a.queue_name) }
+                    .or_for_hash(a.selector.key.as_deref(), Consume, &a.queue_name);
             FindNamed(a: FindNamedArgs) -> named_puts.find
                 => if a.with_message { Queue(Consume, &a.queue_name) } else { ProduceOrConsume(&a.queue_name) };
             CompareSchedule(a: CompareScheduleArgs) -> named_puts.compare_schedule => ProduceOrConsume(&a.queue_name);
@@ -67,7 +70,8 @@ macro_rules! client_calls {
 
             CancelDelayed(a: CancelDelayedArgs) -> delayed.cancel [routed]
                 => Queue(Produce, &a.queue_name), audit shown(&a.handle);
-            CancelDelayedJobs(a: CancelDelayedJobsArgs) -> delayed_jobs.cancel => Queue(Produce, &a.queue_name),
+            CancelDelayedJobs(a: CancelDelayedJobsArgs) -> delayed_jobs.cancel
+                => Queue(Produce, &a.queue_name).or_for_hash(a.selector.key.as_deref(), Admin, &a.queue_name),
                 audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run));
             // The state of the job decides which grant it needs.
             CancelJob(a: CancelJobArgs) -> job_changes.cancel [filtered]
@@ -155,10 +159,12 @@ macro_rules! client_calls {
             RetryJob(a: RetryJobArgs) -> job_changes.retry [filtered]
                 => Subscriber(Operate, &a.queue_name, or_tasks(&a.subscriber)), audit shown(&a.job_id);
             CancelJobs(a: CancelJobsArgs) -> selection_changes.cancel
-                => Subscriber(Operate, &a.queue_name, or_tasks(&a.subscriber)),
+                => Subscriber(Operate, &a.queue_name, or_tasks(&a.subscriber))
+                    .or_for_hash(a.selector.key.as_deref(), Admin, &a.queue_name),
                 audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run));
             RetryJobs(a: RetryJobsArgs) -> selection_changes.retry
-                => Subscriber(Operate, &a.queue_name, or_tasks(&a.subscriber)),
+                => Subscriber(Operate, &a.queue_name, or_tasks(&a.subscriber))
+                    .or_for_hash(a.selector.key.as_deref(), Admin, &a.queue_name),
                 audit format!("{}{}", details::selector(&a.selector), dry_run(a.dry_run));
             InterruptMessage(a: InterruptMessageArgs) -> job_commands.interrupt [routed]
                 => Subscriber(Admin, &a.queue_name, &a.subscriber),

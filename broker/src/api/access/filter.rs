@@ -5,6 +5,7 @@ use hqueue_protocol::generated::{
     TQueueDescription, TQueueStatus, TSubscriptionStatus,
 };
 use hqueue_protocol::rpc;
+use hqueue_protocol::unique::is_hash;
 use hqueue_security::{Action, Principal};
 
 use super::rules::Rule;
@@ -118,7 +119,7 @@ impl Filter<TJobPage> for rpc::ListJobsByStateArgs {
         if !principal.may(Action::Consume, &self.queue_name, None) {
             for job in page.jobs.iter_mut().flatten() {
                 job.status.iter_mut().for_each(|status| hide_errors(principal, &self.queue_name, status));
-                job.key.take_if(|_| !Rule::JobKeys(&self.queue_name).allows(principal));
+                job.key.take_if(|key| is_hash(key) || !Rule::JobKeys(&self.queue_name).allows(principal));
                 job.arguments = None;
             }
         }
@@ -150,7 +151,7 @@ fn hide_job_contents(principal: &Principal, queue: &[u8], jobs: &mut TJobs) {
     if !principal.may(Action::Consume, queue, None) {
         for job in jobs.running.iter_mut().chain(&mut jobs.waiting).chain(&mut jobs.queued).flatten() {
             job.error.iter_mut().for_each(redact);
-            job.key.take_if(|_| !Rule::JobKeys(queue).allows(principal));
+            job.key.take_if(|key| is_hash(key) || !Rule::JobKeys(queue).allows(principal));
             job.arguments = None;
         }
     }

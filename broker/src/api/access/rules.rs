@@ -3,6 +3,7 @@
 use std::fmt;
 
 use hqueue_protocol::rpc::{self, Method};
+use hqueue_protocol::unique::is_hash;
 use hqueue_security::Action::{self, Admin, Consume, Monitor, Operate, Produce};
 use hqueue_security::Principal;
 
@@ -34,7 +35,12 @@ pub enum Rule<'a> {
     Broker,
 }
 
-impl Rule<'_> {
+impl<'a> Rule<'a> {
+    /// This rule, unless the key is the hash of a unique job. That reveals the arguments, and needs the other action.
+    pub(super) fn or_for_hash(self, key: Option<&[u8]>, action: Action, queue: &'a [u8]) -> Self {
+        if key.is_some_and(is_hash) { Queue(action, queue) } else { self }
+    }
+
     pub(super) fn allows(self, principal: &Principal) -> bool {
         match self {
             Authenticated => true,
