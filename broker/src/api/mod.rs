@@ -72,7 +72,7 @@ use self::consume::poll::Poller;
 use self::consume::reader::Reader;
 use self::consume::scanners::Scanners;
 pub use self::context::{BrokerIdentity, Context};
-use self::jobs::{JobChanges, JobCounts, JobList, JobWaits, SelectionChanges};
+use self::jobs::{JobChanges, JobCounts, JobList, JobWaits, SelectionChanges, UnclaimedJobs};
 pub use self::known_outboxes::KnownOutboxes;
 use self::members::attach::{AttachContext, Attachments};
 use self::members::enrollment::Enrollment;
@@ -185,6 +185,7 @@ impl Api {
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
         let delayed_explainer = Arc::new(DelayedExplainer::new(broker(), records(), Arc::clone(&messages)));
         let browser = Arc::new(Browser::new(broker(), Arc::clone(replies)));
+        let unclaimed = UnclaimedJobs::new(records(), Arc::clone(&browser));
         let subscriptions = Arc::new(SubscriptionAdmin::new(
             broker(),
             records(),
@@ -222,7 +223,7 @@ impl Api {
             test_events: TestEvents::new(broker(), records()),
             jobs: JobLists::new(broker(), records()),
             job_changes: JobChanges::new(broker(), records(), Arc::clone(&job_statuses), Arc::clone(&subscriptions)),
-            job_counts: JobCounts::new(broker(), records(), Arc::clone(&subscriptions)),
+            job_counts: JobCounts::new(broker(), records(), unclaimed.clone()),
             job_waits: JobWaits::new(broker(), Arc::clone(&job_statuses), Arc::clone(replies)),
             named_puts: NamedPuts::new(broker(), Arc::clone(&delayed), Arc::clone(&job_statuses)),
             job_statuses,
@@ -242,6 +243,7 @@ impl Api {
                 Arc::clone(&selected_jobs),
                 Arc::clone(&delayed_jobs),
                 Arc::clone(&subscriptions),
+                unclaimed,
             ),
             subscriptions,
             selected_jobs,

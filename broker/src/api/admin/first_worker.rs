@@ -13,21 +13,26 @@ use crate::subscription::{TASK_SUBSCRIBER, WORKER_SUBSCRIBERS};
 const CELERY_HEADER: &str = "celery-sent";
 
 impl SubscriptionAdmin {
-    /// Does nothing unless `name` is the subscriber that the first worker of a queue of jobs would add. Any other would keep its
-    /// messages for a consumer that never comes.
-    pub async fn add_for_first_worker(&self, context: RequestContext, queue: &Queue, name: &str) -> Result<(), Refusal> {
-        if !WORKER_SUBSCRIBERS.contains(&name) || queue.subscription(name).is_ok() || !queue.record().0.is_for_jobs() {
-            return Ok(());
+    /// Whether `name` is missing, and is the subscriber that the first worker of a queue of jobs would add. Any other would keep its
+    /// messages for a consumer that never comes. A queue that has other subscribers may never get a worker.
+    pub async fn is_for_first_worker(&self, context: RequestContext, queue: &Queue, name: &str) -> Result<bool, Refusal> {
+        if !WORKER_SUBSCRIBERS.contains(&name) || queue.subscription_count() > 0 || !queue.record().0.is_for_jobs() {
+            return Ok(false);
         }
         for existing in WORKER_SUBSCRIBERS {
             if self.records.find(queue, existing).await?.is_some() {
-                return Ok(());
+                return Ok(false);
             }
         }
         let newest = BrowseQuery { queue: queue.name.to_string(), newest_first: true, limit: 1, ..BrowseQuery::default() };
-        if let Some(message) = self.browser.browse(context, newest).await?.messages.pop()
-            && message.headers.is_some_and(|headers| headers.contains_key(CELERY_HEADER)) == (name == TASK_SUBSCRIBER)
-        {
+        let Some(message) = self.browser.browse(context, newest).await?.messages.pop() else { return Ok(true) };
+        let is_from_celery = message.headers.is_some_and(|headers| headers.contains_key(CELERY_HEADER));
+        Ok(is_from_celery != (name == TASK_SUBSCRIBER))
+    }
+
+    /// Does nothing unless [`Self::is_for_first_worker`].
+    pub async fn add_for_first_worker(&self, context: RequestContext, queue: &Queue, name: &str) -> Result<(), Refusal> {
+        if !self.is_for_first_worker(context, queue, name).await? {
             return Ok(());
         }
         let spec = TSubscriberSpec::new(Vec::from(name), None, None, None, None, None, None, true, None);

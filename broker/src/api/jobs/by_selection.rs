@@ -12,7 +12,7 @@ use hqueue_protocol::generated::{TCancelledJobs, TChangedJobs, TJobSelector};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
-use super::choose_subscriber;
+use super::{UnclaimedJobs, choose_subscriber};
 use crate::api::RequestContext;
 use crate::api::admin::delayed_jobs::DelayedJobs;
 use crate::api::admin::selected_jobs::SelectedJobs;
@@ -35,6 +35,7 @@ pub struct SelectionChanges {
     partitions: Arc<SelectedJobs>,
     delayed: Arc<DelayedJobs>,
     subscriptions: Arc<SubscriptionAdmin>,
+    unclaimed: UnclaimedJobs,
 }
 
 /// What is left for the next call. A search that has ended is `None`.
@@ -59,6 +60,15 @@ struct Request {
     cursor: Option<Cursor>,
 }
 
+fn read_selection(selector: TJobSelector) -> Result<JobSelector, Refusal> {
+    let selector = read_selector(selector)?;
+    // A script with an unset variable would otherwise change most jobs.
+    if selector.only_key().is_some_and(<[u8]>::is_empty) {
+        return Err(Refusal::invalid("an empty key would select every job that has no key: give a task too"));
+    }
+    Ok(selector)
+}
+
 impl SelectionChanges {
     pub const fn new(
         broker: Arc<Context>,
@@ -66,13 +76,22 @@ impl SelectionChanges {
         partitions: Arc<SelectedJobs>,
         delayed: Arc<DelayedJobs>,
         subscriptions: Arc<SubscriptionAdmin>,
+        unclaimed: UnclaimedJobs,
     ) -> Self {
-        Self { broker, records, partitions, delayed, subscriptions }
+        Self { broker, records, partitions, delayed, subscriptions, unclaimed }
     }
 
     pub async fn cancel(&self, context: RequestContext, args: rpc::CancelJobsArgs) -> Result<TChangedJobs, Refusal> {
         let rpc::CancelJobsArgs { queue_name, subscriber, selector, cursor, dry_run } = args;
-        let (queue, subscriber) = self.find(context, &queue_name, &subscriber).await?;
+        let (queue, subscriber) = self.find(&queue_name, &subscriber).await?;
+        if !dry_run {
+            self.subscriptions.add_for_first_worker(context, &queue, &subscriber).await?;
+        } else if self.subscriptions.is_for_first_worker(context, &queue, &subscriber).await? {
+            let selector = read_selection(selector)?;
+            let (queued, is_exact) = self.unclaimed.count(context, &queue, &selector).await?;
+            let (delayed, is_delayed_exact) = self.delayed.count(context, &queue, selector).await;
+            return Ok(TChangedJobs::new(queued + delayed, is_exact && is_delayed_exact, None, None, None, None, None));
+        }
         let request = self.validate(queue, subscriber, selector.clone(), &cursor, Verb::Cancel, dry_run).await?;
         let is_first = request.cursor.is_none();
         let from = request.cursor.as_ref().map_or(Some(String::new()), |cursor| cursor.delayed.clone());
@@ -103,8 +122,8 @@ impl SelectionChanges {
         Ok(request.answer(delayed, queued?, letters?, later_puts))
     }
 
-    pub async fn retry(&self, context: RequestContext, args: rpc::RetryJobsArgs) -> Result<TChangedJobs, Refusal> {
-        let (queue, subscriber) = self.find(context, &args.queue_name, &args.subscriber).await?;
+    pub async fn retry(&self, _: RequestContext, args: rpc::RetryJobsArgs) -> Result<TChangedJobs, Refusal> {
+        let (queue, subscriber) = self.find(&args.queue_name, &args.subscriber).await?;
         let request = self.validate(queue, subscriber, args.selector, &args.cursor, Verb::Retry, args.dry_run).await?;
         let command = if args.dry_run { JobCommand::CountWaiting } else { JobCommand::Resume };
         let command = request.cursor.is_none().then_some(command);
@@ -112,10 +131,9 @@ impl SelectionChanges {
         Ok(request.answer(TCancelledJobs::new(0, 0, 0, None), waiting?, letters?, Sequences::new()))
     }
 
-    async fn find(&self, context: RequestContext, queue: &[u8], subscriber: &[u8]) -> Result<(Arc<Queue>, String), Refusal> {
+    async fn find(&self, queue: &[u8], subscriber: &[u8]) -> Result<(Arc<Queue>, String), Refusal> {
         let queue = self.broker.registry.find(queue).await?;
         let subscriber = choose_subscriber(&self.records, &queue, subscriber).await?;
-        self.subscriptions.add_for_first_worker(context, &queue, &subscriber).await?;
         Ok((queue, subscriber))
     }
 
@@ -128,11 +146,7 @@ impl SelectionChanges {
         verb: Verb,
         is_dry_run: bool,
     ) -> Result<Request, Refusal> {
-        let selector = read_selector(selector)?;
-        // A script with an unset variable would otherwise change most jobs.
-        if selector.only_key().is_some_and(<[u8]>::is_empty) {
-            return Err(Refusal::invalid("an empty key would select every job that has no key: give a task too"));
-        }
+        let selector = read_selection(selector)?;
         if selector.selects_all() {
             self.broker.router.placement().require_upgraded("selecting all jobs")?;
         }

@@ -2,36 +2,39 @@
 
 use std::sync::Arc;
 
+use hqueue_json::JobSelector;
 use hqueue_protocol::generated::{TErrorCode, TJobCounts, TQueueStatus, TSubscriptionStatus, TWorkload};
 use hqueue_protocol::rpc;
 
-use super::choose_subscriber;
+use super::{UnclaimedJobs, choose_subscriber};
 use crate::api::RequestContext;
-use crate::api::admin::subscriptions::SubscriptionAdmin;
 use crate::api::context::Context;
 use crate::api::status::report::Status;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
+use crate::catalog::Queue;
 use crate::refusal::Refusal;
 
 #[derive(Debug)]
 pub struct JobCounts {
     broker: Arc<Context>,
     records: Arc<SubscriberRecords>,
-    subscriptions: Arc<SubscriptionAdmin>,
+    unclaimed: UnclaimedJobs,
 }
 
 impl JobCounts {
-    pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, subscriptions: Arc<SubscriptionAdmin>) -> Self {
-        Self { broker, records, subscriptions }
+    pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, unclaimed: UnclaimedJobs) -> Self {
+        Self { broker, records, unclaimed }
     }
 
     pub async fn count(&self, context: RequestContext, args: rpc::CountJobsArgs) -> Result<TJobCounts, Refusal> {
         let rpc::CountJobsArgs { queue_name, subscriber, task } = args;
         let queue = self.broker.registry.find(&queue_name).await?;
         let name = choose_subscriber(&self.records, &queue, &subscriber).await?;
-        self.subscriptions.add_for_first_worker(context, &queue, &name).await?;
-        let record = self.records.require(&queue, &name).await?;
         self.broker.router.check_online(&queue, &queue.partitions_or_all(&[]), "the jobs cannot be counted")?;
+        if self.unclaimed.are_all(&queue, &name).await? {
+            return self.count_unclaimed(context, &queue, task).await;
+        }
+        let record = self.records.require(&queue, &name).await?;
         let args = rpc::SubscriberStatusArgs { queue_name, subscriber: name.clone().into() };
         let TQueueStatus { subscriptions, delayed_messages, schedules, dead_letters, .. } =
             Status::new(Arc::clone(&self.broker)).subscriber(context, args).await?;
@@ -45,7 +48,7 @@ impl JobCounts {
         let [ready, running, waiting, retrying] =
             [workload.ready, workload.running, workload.waiting, workload.retrying].map(Option::unwrap_or_default);
         Ok(TJobCounts {
-            scheduled: task.is_empty().then(|| (delayed_messages.unwrap_or(0) - schedules.unwrap_or(0)).max(0)),
+            scheduled: task.is_empty().then(|| scheduled(delayed_messages, schedules)),
             queued: Some((ready + waiting - retrying).max(0)),
             running: Some(running),
             retrying: Some(retrying),
@@ -53,6 +56,23 @@ impl JobCounts {
             is_paused: Some(record.paused || record.options.paused_topics().any(|topic| topic == task)),
         })
     }
+
+    async fn count_unclaimed(&self, context: RequestContext, queue: &Queue, task: Vec<u8>) -> Result<TJobCounts, Refusal> {
+        if task.is_empty() {
+            let args = rpc::QueueStatusArgs { queue_name: queue.wire_name() };
+            let status = Status::new(Arc::clone(&self.broker)).queue(context, args).await?;
+            let queued: i64 = status.partitions.iter().flatten().filter_map(|partition| partition.messages).sum();
+            return Ok(TJobCounts::new(scheduled(status.delayed_messages, status.schedules), queued, 0, 0, 0, false));
+        }
+        match self.unclaimed.count(context, queue, &JobSelector::new(Some(task), None)).await? {
+            (queued, true) => Ok(TJobCounts::new(None, queued, 0, 0, 0, false)),
+            _ => Err(Refusal::new(TErrorCode::WRONG_STATE, "this backlog can be counted by task only once a worker has started")),
+        }
+    }
+}
+
+fn scheduled(delayed: Option<i64>, schedules: Option<i64>) -> i64 {
+    (delayed.unwrap_or(0) - schedules.unwrap_or(0)).max(0)
 }
 
 /// A task's unfinished jobs, and the number of its dead letters.

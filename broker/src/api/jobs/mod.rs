@@ -7,12 +7,14 @@ mod by_id;
 mod by_selection;
 mod counts;
 mod list;
+mod unclaimed;
 mod wait;
 
 pub use self::by_id::JobChanges;
 pub use self::by_selection::SelectionChanges;
 pub use self::counts::JobCounts;
 pub use self::list::JobList;
+pub use self::unclaimed::UnclaimedJobs;
 pub use self::wait::JobWaits;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
