@@ -1,6 +1,6 @@
 //! The commands for jobs without a subscriber's name, and the grant `operate`.
 
-use hqueue_protocol::generated::{THQueueAdminServiceSyncClient, TQueueSpec};
+use hqueue_protocol::generated::{THQueueAdminServiceSyncClient, THQueueServiceSyncClient, TJobCounts, TQueueSpec};
 use hqueue_tests::Broker;
 use hqueue_tests::deferred::run;
 use hqueue_tests::job_changes::{Hook, enqueue, listed, reach, wait_for_letters};
@@ -97,7 +97,8 @@ fn the_only_subscriber_is_the_default_and_several_are_named_in_the_error() {
     // A name with the form of a job id still names its subscriber.
     broker.subscribe("q", &second, &rejecting.url(), &[]);
     run(&broker, &format!("dlq drop q {second} --yes")).text();
-    for command in ["jobs q", "attempts q", "pause q", "unpause q", "dlq list q"] {
+    let by_id = format!("cancel q {first}");
+    for command in ["jobs q", "attempts q", "pause q", "unpause q", "dlq list q", "retry q --all --yes", &by_id] {
         run(&broker, command).refused(2, &["several subscribers", "hook"]);
     }
 }
@@ -116,6 +117,26 @@ fn a_cancel_and_a_pause_work_before_the_first_worker() {
 }
 
 #[test]
+fn counts_and_dry_runs_add_no_subscriber() {
+    let broker = start_without_worker();
+    for (task, value) in [("mail", "a"), ("mail", "b"), ("news", "c"), ("mail", "scheduled")] {
+        enqueue(&broker, task, value);
+    }
+    let count = |task: &str| broker.gateway().count_jobs("q".into(), "tasks".into(), task.into()).unwrap();
+    assert_eq!(count(""), TJobCounts::new(1, 3, 0, 0, 0, false));
+    assert_eq!(count("mail"), TJobCounts::new(None, 2, 0, 0, 0, false));
+    assert_eq!(run(&broker, "cancel q --task mail --dry-run --format json").json()["jobs"], 3);
+    assert_eq!(subscribers(&broker), [""; 0]);
+}
+
+#[test]
+fn a_list_into_a_pipe_has_all_pages() {
+    let broker = start_without_worker();
+    broker.run_with(&["put", "q", "--task", "mail", "-"], "{}\n".repeat(1100).as_bytes()).text();
+    assert_eq!(run(&broker, "jobs q --state queued").text().lines().count(), 1 + 1100);
+}
+
+#[test]
 fn no_subscriber_is_added_that_no_worker_would_use() {
     let broker = start_without_worker();
     run(&broker, "put q --task add --header celery-sent=1 {}").text();
@@ -123,6 +144,11 @@ fn no_subscriber_is_added_that_no_worker_would_use() {
     run(&broker, "pause q celery").text();
     run(&broker, "pause q tasks").refused(1, &["no subscriber"]);
     assert_eq!(subscribers(&broker), ["celery"]);
+
+    let broker = start_without_worker();
+    run(&broker, "add_subscriber q mailer").text();
+    run(&broker, "pause q tasks").refused(1, &["no subscriber"]);
+    assert_eq!(subscribers(&broker), ["mailer"]);
 
     let broker = Broker::start();
     broker.create("q", 1);
@@ -144,6 +170,16 @@ fn operate_changes_jobs_and_shows_their_keys_but_not_their_arguments() {
         let page = run("support", &format!("jobs q --state {state} --key acme --format json"));
         assert_eq!(page.json()["jobs"][0]["key"], "acme");
         assert!(!page.text().contains("secret"), "{page}");
+    }
+    for flag in ["", " --delay 1h"] {
+        run("admin", &format!("put q --task hashed --unique secret{flag}")).text();
+    }
+    for list in ["jobs q --state queued", "jobs q --state scheduled", "jobs q --task hashed"] {
+        assert!(run("admin", list).text().contains("hq-unique-"), "{list}");
+        assert!(!run("support", list).text().contains("hq-unique-"), "{list}");
+    }
+    for search in ["jobs q --state queued", "jobs q", "delayed list q", "cancel q --dry-run", "retry q --dry-run"] {
+        run("support", &format!("{search} --key hq-unique-0")).refused(1, &["the grant"]);
     }
     run("support", "pause q --task t").text();
     run("support", &format!("cancel q {} {}", queued.text().trim(), scheduled.text().trim())).text();

@@ -104,8 +104,13 @@ impl JobChange {
         }
         let jobs = job_ids::collect(&self.jobs).await?;
         let admin = self.connection.open().await?.admin();
-        // A producer may cancel its delayed jobs, although it may not list the subscribers.
-        self.chosen = or_default(&admin, &self.queue, self.subscriber.clone()).await.unwrap_or_default();
+        self.chosen = match or_default(&admin, &self.queue, self.subscriber.clone()).await {
+            Ok(name) => name,
+            // The choice is open, which does not matter for a job that is still scheduled.
+            Err(ambiguous @ Failure::Usage(_)) if jobs.is_empty() || jobs.iter().any(is_stored) => return Err(ambiguous),
+            // A producer or a consumer may cancel its jobs, although it may not list the subscribers.
+            Err(_) => String::new(),
+        };
         if self.jobs.is_empty() {
             return self.change_selected(&admin, verb).await;
         }
@@ -228,6 +233,10 @@ impl JobChange {
         };
         Ok(step)
     }
+}
+
+const fn is_stored(job: &JobId) -> bool {
+    matches!(job, JobId::Stored { .. })
 }
 
 /// The sum of the results of several requests.

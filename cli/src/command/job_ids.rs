@@ -37,7 +37,7 @@ pub(super) async fn collect(arguments: &[JobArgument]) -> Result<Vec<JobId>, Fai
         match argument {
             JobArgument::Id(job) => jobs.push(job.clone()),
             JobArgument::StandardInput => {
-                jobs.extend(read_standard_input("job ids, or a line that jobs printed", parse_line).await?)
+                jobs.extend(read_standard_input("job ids, or a line of `jobs` or `dlq list --job-ids`", parse_line).await?)
             }
         }
     }

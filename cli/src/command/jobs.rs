@@ -1,5 +1,6 @@
 //! `hqueue jobs`
 
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
@@ -19,9 +20,13 @@ use crate::output::{ImpliedIdFlag, Table, print_json};
 use crate::stderr::{say, warn};
 use crate::values;
 
+const DEFAULT_LIMIT: i32 = 100;
+/// The broker's limit.
+const MAX_LIMIT: i32 = 1000;
+
 /// List the jobs in one state, or those that are running or wait for a retry.
 ///
-/// With --state, it prints one page of the jobs in that state, with the ids that `job`, `cancel` and `retry` take. Dead, succeeded and
+/// With --state, it prints the jobs in that state, with the ids that `job`, `cancel` and `retry` take. Dead, succeeded and
 /// skipped jobs are listed newest first, and the others oldest first. In JSON, a page can be empty although it has a cursor.
 ///
 /// Without --state, running messages come first, the oldest at the top, with their worker and age. They are followed by the messages that
@@ -43,9 +48,10 @@ pub(crate) struct Jobs {
     cursor: Option<String>,
     /// List at most this many jobs, up to 1000.
     ///
-    /// Without --state, the limit applies separately to running, waiting and queued messages.
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = values::number::<i32>(1, 1000, ""))]
-    limit: i32,
+    /// The default is 100, except that --state lists all jobs into a pipe or a file. Without --state, the limit applies separately to
+    /// running, waiting and queued messages.
+    #[arg(long, value_name = "N", value_parser = values::number::<i32>(1, MAX_LIMIT.into(), ""))]
+    limit: Option<i32>,
     #[command(flatten)]
     selector: SelectorFlags,
     #[command(flatten)]
@@ -59,7 +65,7 @@ impl Jobs {
         let admin = self.connection.open().await?.admin();
         let subscriber = or_default(&admin, &self.queue, self.subscriber.clone()).await?.into_bytes();
         let selector = self.selector.read();
-        let limit = self.limit;
+        let limit = self.limit.unwrap_or(DEFAULT_LIMIT);
         if let Some(state) = self.state {
             return self.list_by_state(&admin, subscriber, state).await;
         }
@@ -104,10 +110,12 @@ impl Jobs {
             state: JobState::from(state).to_string(),
             selector: (&self.selector.read()).into(),
             cursor: self.cursor.unwrap_or_default(),
-            limit: self.limit,
+            limit: self.limit.unwrap_or(DEFAULT_LIMIT),
         };
         if self.connection.is_json() {
             jobs_by_state::print_page(admin, &args).await
+        } else if self.limit.is_none() && !io::stdout().is_terminal() {
+            jobs_by_state::print_all(admin, ListJobsByStateArgs { limit: MAX_LIMIT, ..args }).await
         } else {
             jobs_by_state::print_table(admin, args).await
         }
@@ -115,7 +123,7 @@ impl Jobs {
 
     async fn fetch(&self, admin: &Admin, subscriber: Vec<u8>, selector: &JobSelector) -> Result<TJobs, Failure> {
         let queue_name = self.queue.clone().into();
-        let limit = self.limit;
+        let limit = self.limit.unwrap_or(DEFAULT_LIMIT);
         if selector.selects_all() {
             return Ok(admin.call::<ListJobs>(&ListJobsArgs { queue_name, subscriber, limit }).await?);
         }

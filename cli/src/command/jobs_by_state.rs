@@ -1,5 +1,6 @@
 //! `hqueue jobs --state`
 
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
@@ -13,9 +14,12 @@ use crate::failure::Failure;
 use crate::output::cells::{arguments, bytes, or_dash, text};
 use crate::output::{Table, print_json};
 use crate::stderr::{say, warn};
+use crate::stdout::stdout;
 
 /// How long empty pages are passed over. It is about as long as a person waits for a command that prints nothing.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
+const TITLES: [&str; 11] =
+    ["JOB_ID", "TASK", "KEY", "REASON", ">ATTEMPTS", "WORKER", "STARTED", "FINISHED", "DUE", "ARGUMENTS", "ERROR"];
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum State {
@@ -53,6 +57,37 @@ pub(super) async fn print_page(admin: &Admin, args: &ListJobsByStateArgs) -> Res
     print_json(&JobPage::from(admin.call::<ListJobsByState>(args).await?))
 }
 
+/// Prints every page with tabs. The program that reads them would not notice a missing one.
+pub(super) async fn print_all(admin: &Admin, mut args: ListJobsByStateArgs) -> Result<(), Failure> {
+    let mut is_empty = true;
+    let mut warnings = Vec::new();
+    loop {
+        let page = admin.call::<ListJobsByState>(&args).await?;
+        warn_once(page.warnings, &mut warnings);
+        for job in page.jobs.into_iter().flatten() {
+            if std::mem::take(&mut is_empty) {
+                Table::new(&TITLES).print_list()?;
+            }
+            writeln!(stdout(), "{}", row(job).join("\t"))?;
+        }
+        let Some(cursor) = page.cursor else { break };
+        args.cursor = cursor;
+    }
+    if is_empty {
+        say(format_args!("found no {} jobs", args.state));
+    }
+    Ok(())
+}
+
+fn warn_once(warnings: Option<Vec<String>>, shown: &mut Vec<String>) {
+    for warning in warnings.into_iter().flatten() {
+        if !shown.contains(&warning) {
+            warn(&warning);
+            shown.push(warning);
+        }
+    }
+}
+
 /// Prints the first page that has jobs, and says how to get the next one.
 pub(super) async fn print_table(admin: &Admin, mut args: ListJobsByStateArgs) -> Result<(), Failure> {
     let further = if args.cursor.is_empty() { "" } else { " further" };
@@ -60,12 +95,7 @@ pub(super) async fn print_table(admin: &Admin, mut args: ListJobsByStateArgs) ->
     let mut warnings = Vec::new();
     let (jobs, cursor) = loop {
         let page = admin.call::<ListJobsByState>(&args).await?;
-        for warning in page.warnings.into_iter().flatten() {
-            if !warnings.contains(&warning) {
-                warn(&warning);
-                warnings.push(warning);
-            }
-        }
+        warn_once(page.warnings, &mut warnings);
         let jobs = page.jobs.unwrap_or_default();
         match page.cursor {
             Some(cursor) if jobs.is_empty() && began.elapsed() < SEARCH_TIME => args.cursor = cursor,
@@ -74,9 +104,7 @@ pub(super) async fn print_table(admin: &Admin, mut args: ListJobsByStateArgs) ->
     };
     let is_empty = jobs.is_empty();
     if !is_empty {
-        let titles =
-            ["JOB_ID", "TASK", "KEY", "REASON", ">ATTEMPTS", "WORKER", "STARTED", "FINISHED", "DUE", "ARGUMENTS", "ERROR"];
-        let mut table = Table::new(&titles);
+        let mut table = Table::new(&TITLES);
         jobs.into_iter().for_each(|job| table.row(row(job)));
         table.print_list()?;
     }
