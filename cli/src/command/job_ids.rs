@@ -75,8 +75,8 @@ fn parse_line(line: &str) -> Option<Vec<JobId>> {
         return Some(Vec::new());
     }
     // A list has the id in its first or second column. A later one, such as a key, may only look like an id.
-    let (first, rest) = line.split_once('\t')?;
-    Some(vec![first.parse().or_else(|_| rest.split('\t').next().unwrap_or_default().parse()).ok()?])
+    let id = line.split('\t').take(2).find_map(|cell| cell.trim_matches('"').parse().ok())?;
+    Some(vec![id])
 }
 
 #[cfg(test)]
@@ -87,7 +87,12 @@ mod tests {
     fn lines_are_ids_or_listed_jobs() {
         let ids = |line| parse_line(line).map(|jobs| jobs.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "));
         assert_eq!(ids("\"0-17-0\", 1-18-2").unwrap(), "0-17-0 1-18-2");
-        for line in ["0-17-0\tmail\t1-18-2", "running\t0-17-0\tmail\t1-18-2", r#"{"job_id":"0-17-0","key":"1-18-2"}"#] {
+        for line in [
+            "0-17-0\tmail\t1-18-2",
+            "\"0-17-0\"\t\"mail\"",
+            "running\t0-17-0\tmail\t1-18-2",
+            r#"{"job_id":"0-17-0","key":"1-18-2"}"#,
+        ] {
             assert_eq!(ids(line).unwrap(), "0-17-0", "{line}");
         }
         for line in ["", "JOB_ID\tTASK", "STATE\tJOB_ID", "job_id"] {
