@@ -7,11 +7,12 @@ use hqueue_storage::store::StoreError;
 
 use super::facts::{Facts, Held};
 use super::past::Subject;
+use super::verdict::has_surely_succeeded;
 use crate::catalog::Queue;
 use crate::partition::{MessageScanner, count_between};
 use crate::subscription::{
-    Call, CallResult, Commands, LagDetail, LogEntry, Obstacle, Standing, Subscription, SubscriptionState, SubscriptionWorker,
-    What,
+    Call, CallResult, Commands, LagDetail, LogEntry, Obstacle, Standing, StandingDoubt, Subscription, SubscriptionState,
+    SubscriptionWorker, What,
 };
 
 /// With a filter, at most this many messages are read to count those that are ahead.
@@ -19,11 +20,18 @@ const LOOK_AT_MOST: u64 = 100_000;
 
 /// The facts without the message's past. That has to be added afterwards, because a call is noted before its messages are finished.
 pub(super) async fn facts(subscription: &Subscription, subject: Subject<'_>) -> Facts {
-    let standing = match subscription.worker(subject.partition) {
-        Some(worker) => Some(Commands(&worker).standing(subject.id, subject.message).await),
-        None => None,
-    };
-    facts_with(standing, subscription, subject)
+    let Some(worker) = subscription.worker(subject.partition) else { return facts_with(None, subscription, subject) };
+    // Loading the lane waits for any write of the record, which can take tens of milliseconds. A recent success makes it unnecessary.
+    let in_memory = worker.standing_in_memory(subject.id, subject.message);
+    if in_memory.doubt == Some(StandingDoubt::Record) {
+        let mut facts = facts_with(Some(in_memory), subscription, subject);
+        subject.add_past(&mut facts, subscription, &[]);
+        if has_surely_succeeded(&facts) {
+            return facts;
+        }
+    }
+    let standing = Commands(&worker).standing(subject.id, subject.message).await;
+    facts_with(Some(standing), subscription, subject)
 }
 
 fn facts_with(standing: Option<Standing>, subscription: &Subscription, subject: Subject<'_>) -> Facts {

@@ -246,6 +246,13 @@ pub(super) fn last_success(facts: &Facts) -> Option<Verdict> {
     matches!(ending, Verdict::Delivered { .. } | Verdict::Redriven { .. }).then_some(ending)
 }
 
+/// Whether a call that names the message has succeeded, and no seek has replayed it. It compares no times, because clocks can step.
+pub(super) fn has_surely_succeeded(facts: &Facts) -> bool {
+    facts.standing.as_ref().is_some_and(|standing| standing.replayed.is_none())
+        && last_success(facts).is_some()
+        && matches!(explanation(facts), Verdict::Delivered { .. })
+}
+
 /// Whether a cancel has kept the message from running again since its last run.
 pub(super) fn is_repeat_cancelled(facts: &Facts) -> bool {
     let is_pending = facts.standing.as_ref().is_some_and(|standing| standing.is_cancelled && !standing.is_finished);

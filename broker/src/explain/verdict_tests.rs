@@ -8,7 +8,7 @@ use hqueue_storage::store::MissingReason;
 
 use super::facts::{Facts, Held, Letter, Past};
 use super::outcome::JobOutcome;
-use super::verdict::{Reason, Verdict, Wait, explanation};
+use super::verdict::{Reason, Verdict, Wait, explanation, has_surely_succeeded};
 use super::words;
 use crate::subscription::MessageState::{self, Blocked, DeadLettering, Ready};
 use crate::subscription::{Call, CallResult, InFlightCall, LogEntry, Mover, Obstacle, Standing, StandingDoubt, What};
@@ -257,6 +257,20 @@ fn a_call_does_not_carry_the_messages_of_other_keys() {
 fn outcome(facts: &Facts) -> String {
     let told = words::standing(b"s", facts, &explanation(facts));
     [told.outcome, told.outcome_reason].into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn only_a_certain_success_without_a_replay_spares_the_record() {
+    let after = |ids: &[i64], consumed_to| {
+        let ids = ids.iter().map(|&ms| id(ms)..=id(ms)).collect();
+        let call = Call { ids, ..call(8, 12, consumed_to, CallResult::Consumed) };
+        with(Facts { past: vec![past(What::Call(call))], ..facts(5) }, |_, s| s.doubt = Some(StandingDoubt::Record))
+    };
+    assert!(has_surely_succeeded(&after(&[8, 10, 12], Some(12))));
+    for unsure in [after(&[], Some(12)), after(&[8, 12], Some(12)), after(&[8, 10, 12], Some(8))] {
+        assert!(!has_surely_succeeded(&unsure));
+    }
+    assert!(!has_surely_succeeded(&with(after(&[8, 10, 12], Some(12)), |_, s| s.replayed = Some(Moment(i64::MIN)))));
 }
 
 #[test]

@@ -76,9 +76,13 @@ impl SubscriptionWorker {
     }
 
     /// The delivery status of a message, as far as memory knows it.
+    pub fn standing_in_memory(&self, id: MessageId, stored: Option<&StoredMessage<'_>>) -> Standing {
+        self.lock().standing(id, stored, false, Instant::now())
+    }
+
     #[cfg(test)]
     pub fn standing(&self, id: MessageId) -> Standing {
-        self.lock().standing(id, None, false, Instant::now())
+        self.standing_in_memory(id, None)
     }
 }
 
