@@ -11,6 +11,8 @@ fn a_backlog_is_counted_and_skipped_unless_a_partition_is_offline() {
     cluster.brokers[1].stop();
     let listed = run(&cluster.brokers[0], "jobs q s --task reset");
     assert!(listed.err.contains("at least 2 unfinished messages"), "{}", listed.err);
+    let piped = run(&cluster.brokers[0], "jobs q s --state queued --task reset");
+    assert!(piped.code == Some(1) && piped.err.contains("the list may be incomplete"), "{piped}");
     run(&cluster.brokers[0], "skip q s --task reset --yes").refused(1, &["skipped"]);
 }
 

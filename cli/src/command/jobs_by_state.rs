@@ -73,6 +73,9 @@ pub(super) async fn print_all(admin: &Admin, mut args: ListJobsByStateArgs) -> R
         let Some(cursor) = page.cursor else { break };
         args.cursor = cursor;
     }
+    if !warnings.is_empty() {
+        return Err(Failure::failed("the list may be incomplete"));
+    }
     if is_empty {
         say(format_args!("found no {} jobs", args.state));
     }
