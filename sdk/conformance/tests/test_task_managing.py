@@ -96,6 +96,12 @@ def test_a_dead_job_is_retried(broker: Broker, serve: Serve) -> None:
     assert [service.call(f"retry-job {each}") for each in (job, ABSENT)] == [["false"], ["false"]]
 
 
+def test_a_pause_does_not_create_the_queue(broker: Broker, serve: Serve) -> None:
+    web = serve(broker.url, "mail")
+    for call in ("pause", "unpause mail", "counts"):
+        assert web.attempt(call)[:2] == ["raise", "NOT_FOUND"]
+
+
 def test_only_a_retry_is_not_repeated_after_a_lost_reply(serve: Serve, proxy: Proxy) -> None:
     web = serve(proxy.url, "mail")
     [job] = web.call(f"enqueue-id mail a delay={HOUR}")

@@ -96,18 +96,9 @@ impl Connection {
         Retry::new(self.retry_for).run(ask).await
     }
 
-    /// Repeats a call that sets a state, and creates the queue if that is missing.
+    /// Repeats a call that sets a state.
     pub(super) async fn set<M: Method>(&self, args: &M::Args) -> Result<M::Success, Error> {
-        let set = |attempt: Attempt| async move {
-            let admin = self.admin(attempt).await?;
-            match attempt.call(admin.call::<M>(args)).await {
-                Err(error) if error.code() == Some(ErrorCode::NotFound) => {
-                    attempt.prepare(self.declare_queue()).await?;
-                    attempt.call(admin.call::<M>(args)).await
-                }
-                result => result,
-            }
-        };
+        let set = |attempt: Attempt| async move { attempt.call(self.admin(attempt).await?.call::<M>(args)).await };
         Retry::new(self.retry_for).run(set).await
     }
 
