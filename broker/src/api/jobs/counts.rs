@@ -31,7 +31,7 @@ impl JobCounts {
         let queue = self.broker.registry.find(&queue_name).await?;
         let name = choose_subscriber(&self.records, &queue, &subscriber).await?;
         self.broker.router.check_online(&queue, &queue.partitions_or_all(&[]), "the jobs cannot be counted")?;
-        if self.unclaimed.are_all(&queue, &name).await? {
+        if self.unclaimed.awaits_first_worker(&queue, &name).await? {
             return self.count_unclaimed(context, &queue, task).await;
         }
         let record = self.records.require(&queue, &name).await?;

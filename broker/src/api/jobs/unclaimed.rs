@@ -31,7 +31,7 @@ impl UnclaimedJobs {
     }
 
     /// Whether the first worker has yet to create this subscriber, which then gets every stored job.
-    pub async fn are_all(&self, queue: &Queue, subscriber: &str) -> Result<bool, Refusal> {
+    pub async fn awaits_first_worker(&self, queue: &Queue, subscriber: &str) -> Result<bool, Refusal> {
         Ok(subscriber == TASK_SUBSCRIBER && self.records.find(queue, subscriber).await?.is_none())
     }
 
